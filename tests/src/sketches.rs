@@ -15,6 +15,12 @@ pub fn must(client: &mut Client, line: &str) -> Reply {
     reply
 }
 
+/// Like [`must`], for a request whose result does not matter.
+#[track_caller]
+pub fn must_run(client: &mut Client, line: &str) {
+    must(client, line).assert_no_error();
+}
+
 /// Numbers, separated by spaces.
 pub fn numbers(range: std::ops::Range<usize>) -> String {
     range
@@ -35,7 +41,7 @@ pub fn fill(client: &mut Client, prefix: &str) {
         "TDIGEST.CREATE #digest COMPRESSION 2000",
         &format!("TDIGEST.ADD #digest {}", numbers(0..5000)),
     ] {
-        must(client, &line.replace('#', prefix)).assert_no_error();
+        must_run(client, &line.replace('#', prefix));
     }
     change(client, prefix, 0);
 }
@@ -52,9 +58,9 @@ pub fn change(client: &mut Client, prefix: &str, round: usize) {
         "TOPK.INCRBY #top",
         "TDIGEST.ADD #digest",
     ] {
-        must(client, &format!("{} {items}", start.replace('#', prefix))).assert_no_error();
+        must_run(client, &format!("{} {items}", start.replace('#', prefix)));
     }
-    must(client, &format!("CF.DEL {prefix}cuckoo {}", 300 * round)).assert_no_error();
+    must_run(client, &format!("CF.DEL {prefix}cuckoo {}", 300 * round));
 }
 
 /// The digest of each value.

@@ -13,7 +13,7 @@ use eagledb_tests::archives::{
 use eagledb_tests::buckets::{Bucket, s3_error};
 use eagledb_tests::cluster::NODE_TIMEOUT_MS;
 use eagledb_tests::replicas::{LONG, wait_linked};
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::writer::Record;
 use eagledb_tests::{Cluster, Launch, Server, moves, number_from_env, wait_until};
 use rand::rngs::SmallRng;
@@ -30,22 +30,19 @@ pub(crate) fn node(launch: Launch) -> Launch {
 pub(crate) fn two_shards(launch: Launch) -> Cluster {
     let nodes = [node(launch.clone()).start(), node(launch).start()];
     for (node, (epoch, slots)) in nodes.iter().zip([(1, "0 7999"), (2, "8000 16383")]) {
-        must(
+        must_run(
             &mut node.client(),
             &format!("CLUSTER SET-CONFIG-EPOCH {epoch}"),
-        )
-        .assert_no_error();
-        must(
+        );
+        must_run(
             &mut node.client(),
             &format!("CLUSTER ADDSLOTSRANGE {slots}"),
-        )
-        .assert_no_error();
+        );
     }
-    must(
+    must_run(
         &mut nodes[0].client(),
         &format!("CLUSTER MEET 127.0.0.1 {}", nodes[1].port()),
-    )
-    .assert_no_error();
+    );
     let cluster = Cluster {
         nodes: nodes.into(),
     };
@@ -55,7 +52,7 @@ pub(crate) fn two_shards(launch: Launch) -> Cluster {
 
 pub(crate) fn one_shard(launch: Launch) -> Server {
     let server = node(launch).start();
-    must(&mut server.client(), "CLUSTER ADDSLOTSRANGE 0 16383").assert_no_error();
+    must_run(&mut server.client(), "CLUSTER ADDSLOTSRANGE 0 16383");
     wait_until("the node to serve", LONG, || {
         server.client().call(&["GET", "key"]).is_nil()
     });
@@ -91,11 +88,10 @@ fn kill_and_fail_over(cluster: &mut Cluster, shard: [usize; 2]) {
     let (primary, replica) = roles(cluster, shard);
     wait_linked(&cluster.nodes[replica]);
     cluster.nodes[primary].kill9();
-    must(
+    must_run(
         &mut cluster.nodes[replica].client(),
         "CLUSTER FAILOVER TAKEOVER",
-    )
-    .assert_no_error();
+    );
     cluster.nodes[primary].start();
     wait_until("the former primary to follow", LONG, || {
         !is_primary(&cluster.nodes[primary])
@@ -167,7 +163,7 @@ fn random_instants_equal_the_record_and_a_standby_ends_equal() {
                 archiver.wait_said("the archive waits");
             }
             let (_, replica) = roles(&cluster, SHARD);
-            must(&mut cluster.nodes[replica].client(), "CLUSTER FAILOVER").assert_no_error();
+            must_run(&mut cluster.nodes[replica].client(), "CLUSTER FAILOVER");
             wait_until("the handover", LONG, || is_primary(&cluster.nodes[replica]));
             cluster.wait_agreed();
             bucket.iter().for_each(Bucket::behave);
@@ -274,7 +270,7 @@ fn a_primary_adds_no_mark_after_it_has_handed_over() {
     wait_linked(&cluster.nodes[2]);
     let before = full_syncs();
     let mut primary = cluster.nodes[0].client();
-    must(&mut cluster.nodes[2].client(), "CLUSTER FAILOVER").assert_no_error();
+    must_run(&mut cluster.nodes[2].client(), "CLUSTER FAILOVER");
     wait_until("the primary to follow", LONG, || {
         let marks = stream_from(&mut primary, "START");
         marks
@@ -303,36 +299,33 @@ fn a_key_in_transit_is_restored_once_as_its_owner_has_it() {
     let cluster = two_shards(Launch::eagledb());
     let _archiver = start_archiver(&cluster.nodes[0], archive, &[]);
     let [mut source, mut target] = [0, 1].map(|index| cluster.nodes[index].client());
-    must(
+    must_run(
         &mut source,
         "MSET {b}stays 1 {b}both 2 {b}moved 3 {b}expires 4",
-    )
-    .assert_no_error();
+    );
     let slot = must(&mut source, "CLUSTER KEYSLOT b").int();
-    must(
+    must_run(
         &mut target,
         &format!("CLUSTER SETSLOT {slot} IMPORTING {}", cluster.id(0)),
-    )
-    .assert_no_error();
-    must(
+    );
+    must_run(
         &mut source,
         &format!("CLUSTER SETSLOT {slot} MIGRATING {}", cluster.id(1)),
-    )
-    .assert_no_error();
+    );
     let port = cluster.nodes[1].port();
     for rest in [
         "{b}moved 0 60000",
         "{b}both 0 60000 COPY",
         "{b}expires 0 60000 COPY",
     ] {
-        must(&mut source, &format!("MIGRATE 127.0.0.1 {port} {rest}")).assert_no_error();
+        must_run(&mut source, &format!("MIGRATE 127.0.0.1 {port} {rest}"));
     }
     for line in [
         "SET {b}both newer",
         "DEBUG SET-ACTIVE-EXPIRE 0",
         "PEXPIRE {b}expires 1",
     ] {
-        must(&mut source, line).assert_no_error();
+        must_run(&mut source, line);
     }
     let at = shown(wait_archived(&mut source));
 
@@ -354,11 +347,10 @@ fn indexes_functions_and_a_flushed_shard_reach_a_standby_cluster() {
     let cluster = Cluster::create((0..3).map(|_| node(Launch::eagledb())).collect());
     let second = two_shards(standby());
     let define = |index: &str, library: &str| {
-        must(
+        must_run(
             &mut cluster.nodes[0].client(),
             &format!("FT.CREATE {index} SCHEMA title TEXT"),
-        )
-        .assert_no_error();
+        );
         let code = format!(
             "#!lua name={library}\nredis.register_function('{library}', function() return 7 end)"
         );
@@ -404,7 +396,7 @@ fn indexes_functions_and_a_flushed_shard_reach_a_standby_cluster() {
     let refusal = moves::begin(&mut second.nodes[0].client(), (0, 9), &second.id(1));
     assert!(refusal.expect_error().contains("standby"));
 
-    must(&mut cluster.nodes[1].client(), "FLUSHALL").assert_no_error();
+    must_run(&mut cluster.nodes[1].client(), "FLUSHALL");
     follower.wait_said("a shard has been flushed");
     follower.wait_said("The standby has");
     agree();
@@ -435,29 +427,29 @@ fn a_standby_and_a_restore_work_with_forwarding_lossless_failover_maxmemory_and_
     // The namespace is at node 0, so these clients' commands are forwarded.
     let shop = |site: &Cluster| {
         let mut client = site.nodes[1].client();
-        must(&mut client, "AUTH shop word").assert_no_error();
+        must_run(&mut client, "AUTH shop word");
         client
     };
-    must(&mut first.nodes[0].client(), "MSET a 1 b 2 c 3 d 4").assert_no_error();
+    must_run(&mut first.nodes[0].client(), "MSET a 1 b 2 c 3 d 4");
     let _archiver = start_archiver(&first.nodes[1], archive, &LOGIN);
     let mut follower = start_follower(&second.nodes[1], archive, &LOGIN);
     follower.wait_said("The standby has 4 keys");
     let mut client = shop(&first);
     for line in ["MULTI", "RPUSH cart tea", "INCR orders", "EXEC"] {
-        must(&mut client, line).assert_no_error();
+        must_run(&mut client, line);
     }
     let before = facts(primaries(&first));
     let before_ms = wait_archived(&mut first.nodes[0].client());
 
-    must(&mut client, "FLUSHALL").assert_no_error();
+    must_run(&mut client, "FLUSHALL");
     let value = "x".repeat(25_000);
     for key in 0..200 {
-        must(&mut client, &format!("SET {key} {value} EX 9000")).assert_no_error();
+        must_run(&mut client, &format!("SET {key} {value} EX 9000"));
     }
     assert_ne!(first.nodes[0].client().info("evicted_keys"), "0");
     // With room to spare, no key is evicted between the comparisons.
     for key in 0..150 {
-        must(&mut client, &format!("DEL {key}")).assert_no_error();
+        must_run(&mut client, &format!("DEL {key}"));
     }
     let refused = shop(&second).call(&["SET", "a", "1"]);
     assert!(
@@ -499,7 +491,7 @@ fn writes_over_several_slots_and_a_reshard_key_by_key_reach_a_standby_of_another
     // These keys are in one shard of the source, and in two of the standby.
     let mut client = first.nodes[0].client();
     for line in ["MSET b 1 c 2 {b}x 3 {c}x 4", "DEL {b}x {c}x"] {
-        must(&mut client, line).assert_no_error();
+        must_run(&mut client, line);
     }
     wait_applied(&mut second.nodes[0].client());
     assert_same(&facts(primaries(&first)), &facts(primaries(&second)));
@@ -512,7 +504,7 @@ fn writes_over_several_slots_and_a_reshard_key_by_key_reach_a_standby_of_another
         wait_archived(&mut client);
     }
     wait_applied(&mut second.nodes[0].client());
-    must(&mut client, "RENAME b c").assert_no_error();
+    must_run(&mut client, "RENAME b c");
     promote(
         &second.nodes[0],
         archive,
@@ -568,20 +560,20 @@ fn a_cluster_that_is_put_back_to_before_a_failover_gets_a_new_timeline() {
     let mut cluster = two_shards(launch.clone());
     cluster.add_replica(node(launch), 0);
     let mut archiver = start_archiver(&cluster.nodes[1], archive, &QUICK);
-    must(&mut cluster.nodes[0].client(), "SET b copied").assert_no_error();
+    must_run(&mut cluster.nodes[0].client(), "SET b copied");
     wait_linked(&cluster.nodes[2]);
     let mut copies = Vec::new();
     for node in &cluster.nodes {
-        must(&mut node.client(), "SAVE").assert_no_error();
-        must(&mut node.client(), "CLUSTER SAVECONFIG").assert_no_error();
+        must_run(&mut node.client(), "SAVE");
+        must_run(&mut node.client(), "CLUSTER SAVECONFIG");
         let kept = files(node.dir())
             .into_iter()
             .filter(|it| it.ends_with("dump.rdb") || it.ends_with("nodes.conf"));
         copies.extend(kept.map(|path| (std::fs::read(&path).unwrap(), path)));
     }
-    must(&mut cluster.nodes[2].client(), "CLUSTER FAILOVER").assert_no_error();
+    must_run(&mut cluster.nodes[2].client(), "CLUSTER FAILOVER");
     wait_until("the handover", LONG, || is_primary(&cluster.nodes[2]));
-    must(&mut cluster.nodes[2].client(), "SET b later").assert_no_error();
+    must_run(&mut cluster.nodes[2].client(), "SET b later");
     let later_ms = wait_archived(&mut cluster.nodes[1].client());
 
     cluster.nodes.iter_mut().for_each(Server::kill9);
@@ -606,7 +598,7 @@ fn a_standby_gets_the_writes_of_a_shard_that_the_archiver_never_saw() {
         .option("archive-mode", "yes")
         .option("cluster-allow-replica-migration", "no");
     let (mut cluster, second) = (two_shards(launch.clone()), one_shard(standby()));
-    must(&mut cluster.nodes[0].client(), "SET b old").assert_no_error();
+    must_run(&mut cluster.nodes[0].client(), "SET b old");
     let archiver = start_archiver(&cluster.nodes[0], archive, &QUICK);
     let mut follower = start_follower(&second, archive, &[]);
     follower.wait_said("The standby has 1 key");
@@ -614,7 +606,7 @@ fn a_standby_gets_the_writes_of_a_shard_that_the_archiver_never_saw() {
 
     let guest = cluster.add_master(launch);
     move_slots(&cluster, SLOT_OF_B, 0, guest);
-    must(&mut cluster.nodes[guest].client(), "SET b new").assert_no_error();
+    must_run(&mut cluster.nodes[guest].client(), "SET b new");
     let moved_ms = now_ms();
     wait_until("more than a break", LONG, || now_ms() > moved_ms + 1200);
     move_slots(&cluster, SLOT_OF_B, guest, 0);
@@ -629,13 +621,13 @@ fn a_drop_that_a_second_shard_repeats_deletes_no_keys_of_a_temporary_index() {
     let archive = text(folder.path());
     let (first, second) = (two_shards(Launch::eagledb()), one_shard(standby()));
     let mut client = first.nodes[0].client();
-    must(&mut client, "HSET b title sky").assert_no_error();
-    must(&mut client, "FT.CREATE i SCHEMA title TEXT").assert_no_error();
+    must_run(&mut client, "HSET b title sky");
+    must_run(&mut client, "FT.CREATE i SCHEMA title TEXT");
     let _archiver = start_archiver(&first.nodes[0], archive, &[]);
     let mut follower = start_follower(&second, archive, &[]);
     follower.wait_said("The standby has 1 key");
-    must(&mut client, "FT.DROPINDEX i").assert_no_error();
-    must(&mut client, "FT.CREATE i TEMPORARY 9000 SCHEMA title TEXT").assert_no_error();
+    must_run(&mut client, "FT.DROPINDEX i");
+    must_run(&mut client, "FT.CREATE i TEMPORARY 9000 SCHEMA title TEXT");
     wait_applied(&mut second.client());
     assert_same(&facts(primaries(&first)), &facts([second.client()]));
 }

@@ -2,7 +2,7 @@
 
 use eagledb_tests::port::Port;
 use eagledb_tests::replicas::LONG;
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::must_run;
 use eagledb_tests::{Cluster, Launch, binary, tool, wait_for};
 use tempfile::TempDir;
 
@@ -30,11 +30,10 @@ fn banner_icon_and_shard_have_the_colour_of_the_worst_finding_of_any_node() {
     let port = Port::claim();
     let watched = Launch::eagledb().option("metrics-port", &port.number().to_string());
     let cluster = Cluster::create(vec![watched, Launch::eagledb(), Launch::eagledb()]);
-    must(
+    must_run(
         &mut cluster.nodes[2].client(),
         "CONFIG SET min-replicas-to-write 1",
-    )
-    .assert_no_error();
+    );
     let page = wait_for("the other shard's finding", 5 * LONG, || {
         Some(rendered(port.number())).filter(|page| {
             page.contains(">Critical in the cluster<") && page.contains("NOREPLICAS")

@@ -1,6 +1,6 @@
 //! Tests of a primary with a preset that fails or shuts down. Its clients must wait only until a replica has taken over.
 
-use crate::lossless::served;
+use crate::lossless::{serve, served};
 use crate::lost_data::{cluster, served_by_any};
 use eagledb_tests::disk::Disk;
 use eagledb_tests::preset::Preset;
@@ -20,7 +20,7 @@ fn shard(launch: Launch) -> Vec<Server> {
 
 fn wait_ready(nodes: &[Server]) {
     nodes[1..].iter().for_each(wait_linked);
-    served(&nodes[0], &["SET", "kept", "1"]).assert_no_error();
+    serve(&nodes[0], &["SET", "kept", "1"]);
     wait_until("a failover to be possible", LONG, || {
         let mut client = nodes[0].client();
         let (info, health) = (["CLUSTER", "INFO"], ["INFO", "health"]);
@@ -88,7 +88,7 @@ fn a_primary_whose_disk_is_full_hands_over() {
         let heir = wait_for("a new primary", LONG, || {
             nodes[1..].iter().find(|it| is_primary(it))
         });
-        served(heir, &["SET", "new", &value]).assert_no_error();
+        serve(heir, &["SET", "new", &value]);
         assert!(served(heir, &["DBSIZE"]).int() > count, "{preset:?} {name}");
     }
 }
@@ -99,7 +99,7 @@ fn a_primary_hands_over_only_when_a_replica_can_write() {
     for replica in &nodes[1..] {
         break_snapshots(replica);
         // The primary does not show whether a replica can write. But it shows a lower `maxmemory`, which arrives in the same report.
-        served(replica, &["CONFIG", "SET", "maxmemory", "1gb"]).assert_no_error();
+        serve(replica, &["CONFIG", "SET", "maxmemory", "1gb"]);
         let finding = format!(":{} would evict keys", replica.port());
         wait_until("the replica's report", LONG, || {
             (served(&nodes[0], &["INFO", "health"]).text()).contains(&finding)

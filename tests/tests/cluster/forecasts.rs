@@ -6,7 +6,7 @@
 //! `EAGLEDB_FORECAST_SECONDS` sets the duration of a long run, and `EAGLEDB_FORECAST_SEED` sets the first seed.
 
 use eagledb_tests::replicas::LONG;
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Client, Launch, Reply, Seeds, Server, admin, wait_for, wait_until};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
@@ -214,7 +214,7 @@ fn try_seed(seed: u64) {
                 || role.items()[2].items().iter().filter(has_all).count() == replicas
         });
         if rng.random_bool(0.5) {
-            must(&mut client, "CONFIG SET cluster-lossless yes").assert_no_error();
+            must_run(&mut client, "CONFIG SET cluster-lossless yes");
         }
     }
     for (line, words, repair) in HARMFUL.iter().cycle().skip(4 * (seed % 2) as usize).take(4) {
@@ -223,7 +223,7 @@ fn try_seed(seed: u64) {
         restart(&mut nodes[replica], line);
         wait_named(nodes, words);
         if !repair.is_empty() && rng.random_bool(0.5) {
-            must(&mut connect(&nodes[replica]), repair).assert_no_error();
+            must_run(&mut connect(&nodes[replica]), repair);
             wait_ok(nodes);
             restart(&mut nodes[replica], line);
             wait_named(nodes, words);
@@ -266,11 +266,10 @@ fn health_names_a_lack_of_votes_and_a_primary_that_could_not_return() {
     wait_until("no critical finding", LONG, || {
         status(primary, "--fail-on critical").0
     });
-    must(
+    must_run(
         &mut connect(&nodes[with_role(&nodes, "slave")[0]]),
         "CONFIG SET maxmemory 1",
-    )
-    .assert_no_error();
+    );
     ask(primary, &["SET", "key", "value"]).assert_no_error();
     wait_named(&nodes, "at once");
     assert!(!status(primary, "--fail-on critical").0 && status(primary, "").0);
@@ -280,30 +279,26 @@ fn health_names_a_lack_of_votes_and_a_primary_that_could_not_return() {
 fn health_names_a_zone_with_most_votes_and_replicas_that_may_not_stand() {
     let nodes = form(1, 2, |_| "availability-zone a".to_owned());
     let replicas = with_role(&nodes, "slave");
-    must(
+    must_run(
         &mut connect(&nodes[replicas[0]]),
         "CONFIG SET availability-zone b",
-    )
-    .assert_no_error();
+    );
     wait_named(&nodes, "Without the zone a");
-    must(
+    must_run(
         &mut connect(&nodes[replicas[1]]),
         "CONFIG SET availability-zone b",
-    )
-    .assert_no_error();
+    );
     wait_named(&nodes, "Without the zone b");
-    must(
+    must_run(
         &mut connect(&nodes[replicas[1]]),
         "CONFIG SET availability-zone c",
-    )
-    .assert_no_error();
+    );
     wait_ok(&nodes);
     for node in &nodes {
-        must(
+        must_run(
             &mut connect(node),
             "CONFIG SET cluster-replica-no-failover yes",
-        )
-        .assert_no_error();
+        );
     }
     wait_named(&nodes, "cluster-replica-no-failover");
 }
@@ -312,9 +307,9 @@ fn health_names_a_zone_with_most_votes_and_replicas_that_may_not_stand() {
 fn health_names_a_replica_that_would_be_slow_or_cover_fewer_clients() {
     let nodes = form(1, 2, |_| "cluster-lossless yes".to_owned());
     let mut replica = connect(&nodes[with_role(&nodes, "slave")[0]]);
-    must(&mut replica, "CONFIG SET cluster-lossless on-request").assert_no_error();
+    must_run(&mut replica, "CONFIG SET cluster-lossless on-request");
     wait_named(&nodes, "has cluster-lossless on-request");
-    must(&mut replica, "CONFIG SET cluster-node-timeout 600000").assert_no_error();
+    must_run(&mut replica, "CONFIG SET cluster-node-timeout 600000");
     wait_named(&nodes, "could delay the failover");
 }
 
@@ -324,12 +319,11 @@ fn a_replica_says_that_it_has_no_vote_under_redis() {
     let primary = start(Launch::redis().option("repl-diskless-sync-delay", "0"));
     let replica = start(Launch::eagledb().option("cluster-replicas-vote", "yes"));
     let (mut theirs, mut ours) = (primary.client(), replica.client());
-    must(&mut theirs, "CLUSTER ADDSLOTSRANGE 0 16383").assert_no_error();
-    must(
+    must_run(&mut theirs, "CLUSTER ADDSLOTSRANGE 0 16383");
+    must_run(
         &mut ours,
         &format!("CLUSTER MEET 127.0.0.1 {}", primary.port()),
-    )
-    .assert_no_error();
+    );
     let id = must(&mut theirs, "CLUSTER MYID").text();
     wait_until("the nodes to meet", LONG, || {
         ours.call(&["CLUSTER", "REPLICATE", &id]).error().is_none()

@@ -2,7 +2,7 @@
 //! slot migration explains them.
 
 use crate::kept_copies::{has_kept, health, is_reported, kept, refusal};
-use crate::lossless::served;
+use crate::lossless::{serve, served};
 use crate::lost_data::cut_power;
 use eagledb_tests::filling::call;
 use eagledb_tests::replicas::{LONG, wait_linked};
@@ -14,7 +14,7 @@ use std::fs;
 const SLOT: u16 = 5061;
 
 fn send(node: &Server, line: &str) {
-    served(node, &Vec::from_iter(line.split(' '))).assert_no_error();
+    serve(node, &Vec::from_iter(line.split(' ')));
 }
 
 /// Starts three primaries. The first primary has the key `bar`, and the key `b` in a different slot.

@@ -2,7 +2,7 @@
 //!
 //! The commands and their flags come from COMMAND, so a new one is covered without a new test.
 
-use crate::lossless::served;
+use crate::lossless::serve;
 use eagledb_tests::examples::{self, LIBRARY, SCRIPT};
 use eagledb_tests::extremes::{begin, run};
 use eagledb_tests::replicas::{LONG, follow, wait_online};
@@ -69,7 +69,7 @@ fn cluster_of(launch: Launch, lossless: &str) -> Cluster {
     let mut cluster = Cluster::create(vec![launch.clone(); 3]);
     for node in &cluster.nodes {
         node.client().call(&["SCRIPT", "LOAD", SCRIPT]).text();
-        served(node, &["FUNCTION", "LOAD", "REPLACE", LIBRARY]).assert_no_error();
+        serve(node, &["FUNCTION", "LOAD", "REPLACE", LIBRARY]);
     }
     if lossless == "yes" {
         cluster.add_replica(launch, GATED);
@@ -207,7 +207,7 @@ fn assert_held(cluster: &Cluster, flags: &[&str], set_closed: impl Fn(bool)) {
         }
         drop(clients);
         set_closed(false);
-        served(&cluster.nodes[entrance], &["DEL", GATED_TAG]).assert_no_error();
+        serve(&cluster.nodes[entrance], &["DEL", GATED_TAG]);
     }
     assert!(passed.is_empty(), "not held:\n{}", passed.join("\n"));
 }
@@ -615,11 +615,10 @@ fn assert_jobs_arrive(cluster: &Cluster, queue: &str, owner: usize, event: impl 
         cluster.nodes[owner].client().info("blocked_clients") == "5"
     });
     event();
-    served(
+    serve(
         &cluster.nodes[owner],
         &["RPUSH", queue, "1", "2", "3", "4", "5"],
-    )
-    .assert_no_error();
+    );
     let mut jobs = workers.map(|mut worker| worker.receive().expect("a job").items()[1].text());
     jobs.sort();
     assert_eq!(jobs, ["1", "2", "3", "4", "5"]);
@@ -629,7 +628,7 @@ fn assert_jobs_arrive(cluster: &Cluster, queue: &str, owner: usize, event: impl 
 fn workers_get_their_jobs_after_a_failover_of_the_node_that_forwards_for_them() {
     let cluster = cluster("yes");
     assert_jobs_arrive(&cluster, OTHER_TAG, OTHER, || {
-        served(&cluster.nodes[REPLICA], &["CLUSTER", "FAILOVER"]).assert_no_error();
+        serve(&cluster.nodes[REPLICA], &["CLUSTER", "FAILOVER"]);
         wait_until("the failover", LONG, || {
             cluster.nodes[GATED].client().info("role") == "slave"
         });

@@ -1,7 +1,7 @@
 //! Tests of replication after a power cut. Whichever node becomes the primary, the writes that only another node has must be saved in a
 //! file, and reported.
 
-use crate::lossless::{PRIMARY, REPLICA, served};
+use crate::lossless::{PRIMARY, REPLICA, serve, served};
 use crate::lost_data::{cluster, cut_power, fsyncing, value, wait_logged, write};
 use eagledb_tests::damage::{flip_text, reboot};
 use eagledb_tests::disk::Disk;
@@ -72,13 +72,13 @@ pub fn refusal(node: &Server) -> String {
 #[test]
 fn a_late_replica_keeps_its_copy_and_reports_it_until_it_is_removed() {
     let [mut primary, mut replica] = pair(launch(), launch());
-    served(&primary, &["SAVE"]).assert_no_error();
+    serve(&primary, &["SAVE"]);
     write(&primary, "second");
     replica.kill9();
     primary.kill9();
     reboot(&primary.dir().join("eagle.pool"));
     primary.start();
-    served(&primary, &["SET", "more", &"-".repeat(1000)]).assert_no_error();
+    serve(&primary, &["SET", "more", &"-".repeat(1000)]);
     primary.kill9();
     primary.start();
     replica.start();
@@ -111,7 +111,7 @@ fn a_former_primary_keeps_its_copy_from_the_successor_of_a_node_that_lost_data()
     replica.start();
     let successor = launch().start();
     follow(&successor, &replica);
-    served(&successor, &["REPLICAOF", "NO", "ONE"]).assert_no_error();
+    serve(&successor, &["REPLICAOF", "NO", "ONE"]);
     follow(&primary, &successor);
     assert!(has_kept(&primary, "first"));
 }
@@ -120,14 +120,14 @@ fn a_former_primary_keeps_its_copy_from_the_successor_of_a_node_that_lost_data()
 fn a_former_primary_keeps_its_copy_from_a_replica_that_had_not_made_up_for_its_power_cut() {
     for has_caught_up in [false, true] {
         let [primary, mut replica] = pair(launch(), launch());
-        served(&replica, &["SAVE"]).assert_no_error();
+        serve(&replica, &["SAVE"]);
         write(&primary, "second");
         cut_power(&mut replica);
         primary.signal(Signal::STOP);
         replica.start();
         if !has_caught_up {
             // The link comes up, but the replica applies nothing of the stream.
-            served(&replica, &["CLIENT", "PAUSE", "600000", "WRITE"]).assert_no_error();
+            serve(&replica, &["CLIENT", "PAUSE", "600000", "WRITE"]);
         }
         primary.signal(Signal::CONT);
         wait_linked(&replica);
@@ -138,10 +138,10 @@ fn a_former_primary_keeps_its_copy_from_a_replica_that_had_not_made_up_for_its_p
         // A replica of its own does not make the replica's copy any better.
         let chained = launch().start();
         follow(&chained, &replica);
-        served(&replica, &["REPLICAOF", "NO", "ONE"]).assert_no_error();
-        served(&replica, &["CLIENT", "UNPAUSE"]).assert_no_error();
+        serve(&replica, &["REPLICAOF", "NO", "ONE"]);
+        serve(&replica, &["CLIENT", "UNPAUSE"]);
         // An ordinary failover gives up this write.
-        served(&primary, &["SET", "late", "1"]).assert_no_error();
+        serve(&primary, &["SET", "late", "1"]);
         follow(&primary, &replica);
         assert_eq!(has_kept(&primary, "second"), !has_caught_up);
     }
@@ -203,7 +203,7 @@ fn no_copy_is_kept_after_a_failover_from_redis() {
     let [primary, replica] = pair(redis, launch());
     let sibling = launch().start();
     follow(&sibling, &primary);
-    served(&sibling, &["REPLICAOF", "NO", "ONE"]).assert_no_error();
+    serve(&sibling, &["REPLICAOF", "NO", "ONE"]);
     write(&primary, "abandoned");
     follow(&replica, &sibling);
     assert!(!is_reported(&replica));
@@ -231,7 +231,7 @@ fn a_replica_keeps_its_copy_from_a_new_sibling_of_an_emptied_primary() {
     let sibling = launch().start();
     follow(&sibling, &primary);
     primary.kill9();
-    served(&sibling, &["REPLICAOF", "NO", "ONE"]).assert_no_error();
+    serve(&sibling, &["REPLICAOF", "NO", "ONE"]);
     replica.start();
     follow(&replica, &sibling);
     assert!(has_kept(&replica, "first"));
@@ -249,8 +249,8 @@ fn serving_after_a_loss(files: &[&str]) -> Vec<Server> {
     }
     primary.set_option("cluster-node-timeout", "500");
     primary.start();
-    served(primary, &["SET", "bar", "second"]).assert_no_error();
-    served(primary, &["CONFIG", "SET", "cluster-node-timeout", "60000"]).assert_no_error();
+    serve(primary, &["SET", "bar", "second"]);
+    serve(primary, &["CONFIG", "SET", "cluster-node-timeout", "60000"]);
     nodes
 }
 
@@ -265,10 +265,10 @@ fn a_primary_with_only_its_nodes_conf_is_known_by_its_id() {
 #[test]
 fn writes_after_a_loss_are_kept_from_a_replica_of_the_time_before() {
     let mut nodes = serving_after_a_loss(&[]);
-    served(&nodes[PRIMARY], &["SAVE"]).assert_no_error();
+    serve(&nodes[PRIMARY], &["SAVE"]);
     cut_power(&mut nodes[PRIMARY]);
     nodes[REPLICA].start();
-    served(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]).assert_no_error();
+    serve(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
     nodes[PRIMARY].set_option("cluster-node-timeout", "60000");
     nodes[PRIMARY].start();
     wait_settled(&nodes);
@@ -278,11 +278,11 @@ fn writes_after_a_loss_are_kept_from_a_replica_of_the_time_before() {
 #[test]
 fn a_primary_keeps_its_copy_from_a_node_that_took_its_slots_without_the_keys() {
     let mut nodes = cluster(launch(), 1, 0);
-    served(&nodes[PRIMARY], &["SET", "bar", "first"]).assert_no_error();
+    serve(&nodes[PRIMARY], &["SET", "bar", "first"]);
     nodes.push(launch().cluster_node(60_000).start());
-    served(&nodes[1], &["CLUSTER", "SET-CONFIG-EPOCH", "100"]).assert_no_error();
-    served(&nodes[1], &["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).assert_no_error();
-    served(
+    serve(&nodes[1], &["CLUSTER", "SET-CONFIG-EPOCH", "100"]);
+    serve(&nodes[1], &["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
+    serve(
         &nodes[1],
         &[
             "CLUSTER",
@@ -290,8 +290,7 @@ fn a_primary_keeps_its_copy_from_a_node_that_took_its_slots_without_the_keys() {
             "127.0.0.1",
             &nodes[PRIMARY].port().to_string(),
         ],
-    )
-    .assert_no_error();
+    );
     wait_until("the change of role", LONG, || {
         nodes[PRIMARY].client().info("role") == "slave"
     });
@@ -317,11 +316,10 @@ fn a_copy_that_is_not_kept_outlasts_a_reset_and_another_primary() {
     );
     let other = launch().cluster_node(60_000).start();
     let id = served(&other, &["CLUSTER", "MYID"]).text();
-    served(
+    serve(
         replica,
         &["CLUSTER", "MEET", "127.0.0.1", &other.port().to_string()],
-    )
-    .assert_no_error();
+    );
     wait_until("the other primary to be known", LONG, || {
         replica
             .client()
@@ -344,18 +342,17 @@ fn a_successor_with_only_its_nodes_conf_is_known_by_its_shard() {
     };
     late.kill9();
     primary.kill9();
-    served(successor, &["CLUSTER", "FAILOVER", "TAKEOVER"]).assert_no_error();
-    served(successor, &["GET", "bar"]).assert_no_error();
+    serve(successor, &["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    serve(successor, &["GET", "bar"]);
     cut_power(successor);
     fs::remove_file(successor.dir().join("dump.rdb.ancestry")).unwrap();
     successor.set_option("cluster-node-timeout", "500");
     successor.start();
-    served(successor, &["SET", "bar", "second"]).assert_no_error();
-    served(
+    serve(successor, &["SET", "bar", "second"]);
+    serve(
         successor,
         &["CONFIG", "SET", "cluster-node-timeout", "60000"],
-    )
-    .assert_no_error();
+    );
     late.start();
     wait_linked(late);
     assert!(has_kept(late, "first"));
@@ -402,15 +399,14 @@ fn a_replica_with_a_full_disk_waits_for_a_decision() {
 fn a_damaged_replica_is_not_repaired_from_a_primary_that_has_lost_data() {
     let [mut primary, mut replica] = pair(launch(), launch());
     let padding = "-".repeat(100_000);
-    served(
+    serve(
         &primary,
         &[
             "SET",
             "wide",
             &format!("{padding}the-damaged-value{padding}"),
         ],
-    )
-    .assert_no_error();
+    );
     write(&primary, "second");
     assert!(replica.stop().success());
     flip_text(&replica.dir().join("eagle.pool"), "the-damaged-value");
@@ -449,7 +445,7 @@ fn no_copy_is_kept_after_a_power_cut_with_equal_data() {
                 false => client.call(&["WAIT", "1", "0"]),
             }
             .assert_no_error();
-            served(&nodes[REPLICA], &["SAVE"]).assert_no_error();
+            serve(&nodes[REPLICA], &["SAVE"]);
             nodes[..cut].iter_mut().for_each(cut_power);
             nodes[..cut].iter_mut().for_each(Server::start);
             wait_settled(&nodes);
@@ -464,12 +460,12 @@ fn no_copy_is_kept_after_a_power_cut_with_equal_data() {
 #[test]
 fn no_copy_is_kept_after_a_failover_or_a_change_of_the_primary() {
     let [primary, replica] = pair(launch(), launch());
-    served(&replica, &["REPLICAOF", "NO", "ONE"]).assert_no_error();
-    served(&replica, &["SET", "bar", "tried"]).assert_no_error();
+    serve(&replica, &["REPLICAOF", "NO", "ONE"]);
+    serve(&replica, &["SET", "bar", "tried"]);
     follow(&replica, &primary);
     assert!(!is_reported(&replica));
-    served(&replica, &["REPLICAOF", "NO", "ONE"]).assert_no_error();
-    served(&primary, &["SET", "bar", "abandoned"]).assert_no_error();
+    serve(&replica, &["REPLICAOF", "NO", "ONE"]);
+    serve(&primary, &["SET", "bar", "abandoned"]);
     follow(&primary, &replica);
     let mut other = launch().start();
     cut_power(&mut other);
@@ -495,17 +491,17 @@ fn files_with_abandoned_writes_do_not_replace_later_ones_in_silence() {
         write(&nodes[PRIMARY], "old");
         nodes[REPLICA].kill9();
         for key in ["bar", "more"] {
-            served(&nodes[PRIMARY], &["SET", key, &"abandoned".repeat(2000)]).assert_no_error();
+            serve(&nodes[PRIMARY], &["SET", key, &"abandoned".repeat(2000)]);
         }
-        served(&nodes[PRIMARY], &["SAVE"]).assert_no_error();
+        serve(&nodes[PRIMARY], &["SAVE"]);
         nodes[PRIMARY].kill9();
         nodes[REPLICA].start();
-        served(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]).assert_no_error();
+        serve(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
         // Slow down snapshots, so that this node never finishes a new base for its append-only files.
         nodes[PRIMARY].set_option("rdb-key-save-delay", "100000000");
         nodes[PRIMARY].start();
         write(&nodes[REPLICA], "latest");
-        served(&nodes[REPLICA], &["SAVE"]).assert_no_error();
+        serve(&nodes[REPLICA], &["SAVE"]);
         nodes[PRIMARY].set_option("rdb-key-save-delay", "0");
         nodes.iter_mut().for_each(cut_power);
         nodes.iter_mut().for_each(Server::start);
@@ -553,7 +549,7 @@ impl Shard {
         self.keys.insert(key.to_owned());
         for (node, saved) in self.nodes.iter().zip(&mut self.saved) {
             if self.has_log || self.rng.random_bool(0.3) {
-                served(node, &["SAVE"]).assert_no_error();
+                serve(node, &["SAVE"]);
                 saved.clone_from(&self.keys);
             }
         }
@@ -666,7 +662,7 @@ fn random_failures_of_a_shard_lose_no_key_in_silence() {
         };
         for node in &mut shard.nodes {
             node.set_option("cluster-node-timeout", "1000");
-            served(node, &["CONFIG", "SET", "cluster-node-timeout", "1000"]).assert_no_error();
+            serve(node, &["CONFIG", "SET", "cluster-node-timeout", "1000"]);
         }
         for round in 0..3 {
             println!("seed {seed}, round {round}");

@@ -106,6 +106,12 @@ pub fn served(node: &Server, command: &[&str]) -> Reply {
     reply.unwrap()
 }
 
+/// Like `served`, for a command whose result does not matter.
+#[track_caller]
+pub fn serve(node: &Server, command: &[&str]) {
+    served(node, command).assert_no_error();
+}
+
 pub fn sent(node: &Server, command: &[&str]) -> Client {
     let mut client = node.client();
     client.send(command).unwrap();
@@ -202,7 +208,7 @@ fn a_long_value_waits_for_the_replica_too() {
 /// Returns a shard that is shutting down. The replica has already exited, and the primary is still writing its final snapshot.
 fn shard_amid_its_shutdown() -> Vec<Server> {
     let mut nodes = shard_with_witness("yes");
-    served(&nodes[PRIMARY], &["SET", "key", "kept"]).assert_no_error();
+    serve(&nodes[PRIMARY], &["SET", "key", "kept"]);
     let mut primary = exempt(&nodes[PRIMARY]);
     let mut set = |name, value| primary.call(&["CONFIG", "SET", name, value]).assert_ok();
     set("rdb-key-save-delay", "1000000000");
@@ -407,11 +413,10 @@ fn a_replica_stays_complete_through_a_restart_if_the_directive_is_shared() {
     let sharing = (Launch::eagledb().option("cluster-bus-secret", "the-secret-of-the-bus"))
         .option("cluster-sharing", "yes");
     let mut nodes = shard_from(sharing, "yes", |_, launch| launch);
-    served(
+    serve(
         &nodes[REPLICA],
         &["CLUSTER", "SHARED", "SET", "cluster-lossless", "yes"],
-    )
-    .assert_no_error();
+    );
     nodes[REPLICA].set_option("cluster-lossless", "no");
     served(&nodes[PRIMARY], &["SET", "key", "value"]).assert_ok();
     lose_pool_of_primary(&mut nodes);
@@ -426,8 +431,8 @@ fn a_replica_that_has_left_its_shard_and_returned_empty_is_not_elected() {
     served(&nodes[PRIMARY], &["SET", "key", "value"]).assert_ok();
     let id = nodes[PRIMARY].client().call(&["CLUSTER", "MYID"]).text();
     nodes[PRIMARY].signal(Signal::STOP);
-    served(&nodes[REPLICA], &["CLUSTER", "REPLICATE", "NO", "ONE"]).assert_no_error();
-    served(&nodes[REPLICA], &["CLUSTER", "REPLICATE", &id]).assert_no_error();
+    serve(&nodes[REPLICA], &["CLUSTER", "REPLICATE", "NO", "ONE"]);
+    serve(&nodes[REPLICA], &["CLUSTER", "REPLICATE", &id]);
     assert_eq!(state(&nodes[REPLICA]), "asynchronous");
     let reply = nodes[REPLICA]
         .client()
@@ -444,13 +449,12 @@ fn a_witness_remembers_through_a_reset_that_a_replica_has_missed_writes() {
     nodes[REPLICA].kill9();
     served(&nodes[PRIMARY], &["SET", "key", "value"]).assert_ok();
     let meet = |node: &Server, witness: &Server| {
-        served(
+        serve(
             witness,
             &["CLUSTER", "MEET", "127.0.0.1", &node.port().to_string()],
-        )
-        .assert_no_error();
+        );
     };
-    served(&nodes[WITNESS], &["CLUSTER", "RESET"]).assert_no_error();
+    serve(&nodes[WITNESS], &["CLUSTER", "RESET"]);
     meet(&nodes[PRIMARY], &nodes[WITNESS]);
     wait_until("the witness to know the slots", LONG, || {
         nodes[WITNESS]

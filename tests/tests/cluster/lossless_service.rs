@@ -1,7 +1,7 @@
 //! A lossless shard that has its data and a majority serves: after its voters have changed, and after odd failures.
 
 use crate::lossless::{
-    NEVER_MS, PRIMARY, REPLICA, WITNESS, sent, served, shard_of, shard_with_witness, state,
+    NEVER_MS, PRIMARY, REPLICA, WITNESS, sent, serve, served, shard_of, shard_with_witness, state,
     wait_synchronous,
 };
 use crate::lost_data::cluster;
@@ -33,7 +33,7 @@ fn assert_serves_after_restart(node: &mut Server, key: &str) {
 #[test]
 fn all_nodes_can_be_replaced_and_then_all_but_one_removed() {
     let old = shard_with_witness("yes");
-    served(&old[PRIMARY], &["SET", "key", "kept"]).assert_no_error();
+    serve(&old[PRIMARY], &["SET", "key", "kept"]);
     let launch = Launch::eagledb().cluster_node(NEVER_MS);
     let mut new = ["cluster-lossless", "cluster-lossless", "cluster-witness"]
         .map(|name| launch.clone().option(name, "yes").start());
@@ -75,7 +75,7 @@ fn the_last_primary_of_a_lost_site_names_the_missing_voters_and_serves_when_they
         .collect();
     drop(lost);
     for heir in &heirs {
-        served(heir, &["CLUSTER", "FAILOVER", "TAKEOVER"]).assert_no_error();
+        serve(heir, &["CLUSTER", "FAILOVER", "TAKEOVER"]);
     }
     wait_until("the status to name the voters", LONG, || {
         let said = admin::run(&["cluster", "status", "-p", &port]).text;
@@ -83,7 +83,7 @@ fn the_last_primary_of_a_lost_site_names_the_missing_voters_and_serves_when_they
     });
     for id in &ids {
         for node in heirs.iter().chain([&survivor]) {
-            served(node, &["CLUSTER", "FORGET", id]).assert_no_error();
+            serve(node, &["CLUSTER", "FORGET", id]);
         }
     }
     assert_serves_after_restart(&mut survivor, "bar");
@@ -97,7 +97,7 @@ fn the_replica_is_elected_after_an_endless_script() {
             .option("busy-reply-threshold", "3500")
             .option("worker-threads", "1")
     });
-    served(&nodes[PRIMARY], &["SET", "key", "kept"]).assert_no_error();
+    serve(&nodes[PRIMARY], &["SET", "key", "kept"]);
     let script = "redis.call('set', KEYS[1], 'undone') while true do end";
     let _client = sent(&nodes[PRIMARY], &["EVAL", script, "1", "key"]);
     wait_until("the script to be slow", LONG, || {
@@ -113,12 +113,11 @@ fn a_primary_that_hears_nobody_does_not_drop_its_replica() {
     let mut nodes = shard_of("yes", |_, launch| {
         launch.option("cluster-lossless-timeout", "1000")
     });
-    served(&nodes[PRIMARY], &["SET", "key", "kept"]).assert_no_error();
-    served(
+    serve(&nodes[PRIMARY], &["SET", "key", "kept"]);
+    serve(
         &nodes[PRIMARY],
         &["DEBUG", "DROP-CLUSTER-PACKET-FILTER", "-2"],
-    )
-    .assert_no_error();
+    );
     wait_until("the primary to refuse", LONG, || {
         state(&nodes[PRIMARY]) == "refusing"
     });
@@ -134,15 +133,14 @@ fn a_distant_replica_becomes_synchronous_under_writes() {
     });
     let line = Line::delayed(nodes[PRIMARY].port(), Duration::from_millis(65));
     let port = line.port().to_string();
-    served(
+    serve(
         &nodes[PRIMARY],
         &["CONFIG", "SET", "cluster-announce-port", &port],
-    )
-    .assert_no_error();
+    );
     wait_until("the replica to use the line", LONG, || {
         nodes[REPLICA].client().info("master_port") == port
     });
-    served(&nodes[REPLICA], &["CLUSTER", "SAVECONFIG"]).assert_no_error();
+    serve(&nodes[REPLICA], &["CLUSTER", "SAVECONFIG"]);
     nodes[REPLICA].kill9();
     let mut client = nodes[PRIMARY].client();
     wait_until("the replica to be dropped", LONG, || {

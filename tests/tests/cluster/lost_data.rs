@@ -1,7 +1,7 @@
 //! A primary that returns with less data does not overwrite a replica that has more.
 
 use crate::lossless::{
-    NEVER_MS, PRIMARY, REPLICA, has_record, served, shard_of, shard_with_witness, state,
+    NEVER_MS, PRIMARY, REPLICA, has_record, serve, served, shard_of, shard_with_witness, state,
 };
 use eagledb_tests::damage::{PoolImage, flip_text};
 use eagledb_tests::replicas::{LONG, follow, wait_linked};
@@ -45,7 +45,7 @@ pub fn served_by_any(nodes: &[Server], command: &[&str]) -> Reply {
 
 /// Sets `bar` at the primary and its replica.
 pub fn write(primary: &Server, value: &str) {
-    served(primary, &["GET", "bar"]).assert_no_error();
+    serve(primary, &["GET", "bar"]);
     let mut client = primary.client();
     client.call(&["SET", "bar", value]).assert_ok();
     assert!(client.call(&["WAIT", "1", "0"]).int() >= 1);
@@ -153,12 +153,12 @@ fn fsynced_files_win_over_a_replica_that_was_late_also_after_a_second_power_cut(
     let mut nodes = cluster(fsyncing(Launch::eagledb()), 1, 1);
     write(&nodes[PRIMARY], &"old".repeat(1000));
     nodes[REPLICA].kill9();
-    served(&nodes[PRIMARY], &["SET", "bar", "newer"]).assert_no_error();
+    serve(&nodes[PRIMARY], &["SET", "bar", "newer"]);
     cut_power(&mut nodes[PRIMARY]);
     nodes[PRIMARY].set_option("cluster-node-timeout", "300");
     nodes[PRIMARY].start();
-    served(&nodes[PRIMARY], &["SET", "bar", "newest"]).assert_no_error();
-    served(&nodes[PRIMARY], &["BGREWRITEAOF"]).assert_no_error();
+    serve(&nodes[PRIMARY], &["SET", "bar", "newest"]);
+    serve(&nodes[PRIMARY], &["BGREWRITEAOF"]);
     wait_until("the rewrite to end", LONG, || {
         nodes[PRIMARY].client().info("aof_rewrite_in_progress") == "0"
     });
@@ -191,7 +191,7 @@ fn with_damaged_replica() -> Vec<Server> {
     let mut nodes = cluster(Launch::eagledb(), 1, 1);
     let padding = "-".repeat(100_000);
     let wide = format!("{padding}the-damaged-value{padding}");
-    served(&nodes[PRIMARY], &["SET", "wide", &wide]).assert_no_error();
+    serve(&nodes[PRIMARY], &["SET", "wide", &wide]);
     write(&nodes[PRIMARY], "kept");
     assert!(nodes[REPLICA].stop().success());
     flip_text(
@@ -226,7 +226,7 @@ fn a_node_never_claims_files_that_lack_an_acknowledged_write() {
     };
     let wait_claim = |node| wait_until("the claim", LONG, || claims_fsynced_files(node));
     for number in 0..100 {
-        served(primary, &["SET", &number.to_string(), "v"]).assert_no_error();
+        serve(primary, &["SET", &number.to_string(), "v"]);
     }
     // Slow down the primary, so that the replica checks its files several times during the synchronisation. Slow down the replica, so that
     // it never finishes a new base for its append-only files afterwards.
@@ -238,10 +238,7 @@ fn a_node_never_claims_files_that_lack_an_acknowledged_write() {
         .client()
         .call(&["DEBUG", "CHANGE-REPL-ID"])
         .assert_ok();
-    primary
-        .client()
-        .call(&["CLIENT", "KILL", "TYPE", "replica"])
-        .assert_no_error();
+    serve(primary, &["CLIENT", "KILL", "TYPE", "replica"]);
     wait_until("a full synchronisation", LONG, || {
         primary.client().info("sync_full") != syncs
     });
@@ -261,7 +258,7 @@ fn a_member_with_more_takes_over_from_shortened_files_even_if_it_has_no_fsynced_
     });
     write(&nodes[PRIMARY], "old");
     write(&nodes[PRIMARY], "new");
-    served(&nodes[REPLICA], &["SAVE"]).assert_no_error();
+    serve(&nodes[REPLICA], &["SAVE"]);
     wait_until("the claim", LONG, || claims_fsynced_files(&nodes[PRIMARY]));
     nodes[..2].iter_mut().for_each(cut_power);
     let file = nodes[PRIMARY]
@@ -278,10 +275,10 @@ fn a_deposed_primary_does_not_win_by_writes_that_its_successor_never_had() {
     write(&nodes[PRIMARY], "old");
     nodes[1..].iter().for_each(wait_linked);
     nodes[1..].iter_mut().for_each(Server::kill9);
-    served(&nodes[PRIMARY], &["SET", "bar", &"abandoned".repeat(2000)]).assert_no_error();
+    serve(&nodes[PRIMARY], &["SET", "bar", &"abandoned".repeat(2000)]);
     cut_power(&mut nodes[PRIMARY]);
     nodes[1..].iter_mut().for_each(Server::start);
-    served(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]).assert_no_error();
+    serve(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
     write(&nodes[REPLICA], "new");
     let replicas = |node: &Server| {
         let id = node.client().call(&["CLUSTER", "MYID"]).text();
@@ -309,18 +306,18 @@ fn nor_does_it_after_a_second_failover() {
     write(&nodes[PRIMARY], "old");
     nodes[1..].iter().for_each(wait_linked);
     nodes[1..].iter_mut().for_each(Server::kill9);
-    served(&nodes[PRIMARY], &["SET", "bar", &"abandoned".repeat(2000)]).assert_no_error();
+    serve(&nodes[PRIMARY], &["SET", "bar", &"abandoned".repeat(2000)]);
     nodes[PRIMARY].kill9();
     nodes[1..].iter_mut().for_each(Server::start);
     for (heir, other) in [(1, 2), (2, 1)] {
-        served(&nodes[heir], &["CLUSTER", "FAILOVER", "TAKEOVER"]).assert_no_error();
+        serve(&nodes[heir], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
         wait_until("the other node to follow", LONG, || {
             nodes[other].client().call(&["ROLE"]).items().get(2)
                 == Some(&Reply::Int(nodes[heir].port().into()))
         });
         write(&nodes[heir], "new");
         if heir == 1 {
-            served(&nodes[other], &["SAVE"]).assert_no_error();
+            serve(&nodes[other], &["SAVE"]);
             write(&nodes[heir], "new");
         }
     }
@@ -352,13 +349,12 @@ fn a_replica_does_not_win_with_the_data_of_its_former_shard() {
     assert_eq!(client.call(&["WAITAOF", "0", "1", "0"]).items()[1].int(), 1);
     let port = nodes[1].port().to_string();
     nodes[2..].sort_by_cached_key(|node| node.client().info("master_port") != port);
-    served(
+    serve(
         &nodes[0],
         &["CONFIG", "SET", "repl-diskless-sync-delay", "1000"],
-    )
-    .assert_no_error();
+    );
     let id = served(&nodes[0], &["CLUSTER", "MYID"]).text();
-    served(&nodes[2], &["CLUSTER", "REPLICATE", &id]).assert_no_error();
+    serve(&nodes[2], &["CLUSTER", "REPLICATE", &id]);
     wait_until("the primary to know both replicas", LONG, || {
         served(&nodes[0], &["CLUSTER", "REPLICAS", &id])
             .items()
@@ -387,7 +383,7 @@ fn nor_does_a_replica_by_writes_that_its_primary_went_on_without() {
     std::fs::write(&file, shorter).unwrap();
     nodes[PRIMARY].set_option("cluster-node-timeout", "300");
     nodes[PRIMARY].start();
-    served(&nodes[PRIMARY], &["SET", "bar", "new"]).assert_no_error();
+    serve(&nodes[PRIMARY], &["SET", "bar", "new"]);
     cut_power(&mut nodes[PRIMARY]);
     nodes[PRIMARY].set_option("cluster-node-timeout", &NEVER_MS.to_string());
     nodes[REPLICA].start();
@@ -404,8 +400,8 @@ fn a_gap_between_two_files_is_refused() {
     let file = folder.join("appendonly.aof.1.incr.aof");
     let shorter = std::fs::read(&file).unwrap();
     write(node, "new");
-    served(node, &["CONFIG", "SET", "rdb-key-save-delay", "100000000"]).assert_no_error();
-    served(node, &["BGREWRITEAOF"]).assert_no_error();
+    serve(node, &["CONFIG", "SET", "rdb-key-save-delay", "100000000"]);
+    serve(node, &["BGREWRITEAOF"]);
     wait_until("a write in the second file", LONG, || {
         write(node, "newest");
         let second = std::fs::read_to_string(folder.join("appendonly.aof.2.incr.aof"));
@@ -458,11 +454,11 @@ fn of_two_members_that_have_loaded_their_files_the_one_with_more_takes_over() {
         });
         let mut ends = Vec::new();
         for (place, text) in [(PRIMARY, "old"), (shorter, "newer")] {
-            served(&nodes[PRIMARY], &["SET", "bar", text]).assert_no_error();
+            serve(&nodes[PRIMARY], &["SET", "bar", text]);
             let file = last_file(&nodes[place]);
             ends.push((std::fs::read(&file).unwrap(), file));
         }
-        served(&nodes[PRIMARY], &["SET", "bar", "newest"]).assert_no_error();
+        serve(&nodes[PRIMARY], &["SET", "bar", "newest"]);
         nodes.iter().for_each(|node| node.signal(Signal::STOP));
         nodes.iter_mut().for_each(cut_power);
         for (bytes, file) in ends {
@@ -536,9 +532,9 @@ fn assert_later_snapshot_wins(mut nodes: Vec<Server>) {
     for (earlier, later) in [(REPLICA, PRIMARY), (PRIMARY, REPLICA)] {
         let new = format!("of node {later}");
         write(&nodes[PRIMARY], "old");
-        served(&nodes[earlier], &["SAVE"]).assert_no_error();
+        serve(&nodes[earlier], &["SAVE"]);
         write(&nodes[PRIMARY], &new);
-        served(&nodes[later], &["SAVE"]).assert_no_error();
+        serve(&nodes[later], &["SAVE"]);
         let is_known = |node: &Server| {
             !node
                 .client()
@@ -576,7 +572,7 @@ fn a_primary_goes_on_if_its_replica_stays_away() {
 fn a_snapshot_that_an_administrator_has_put_beside_the_pool_wins() {
     let mut nodes = cluster(Launch::eagledb(), 1, 1);
     write(&nodes[PRIMARY], "old");
-    served(&nodes[REPLICA], &["SAVE"]).assert_no_error();
+    serve(&nodes[REPLICA], &["SAVE"]);
     write(&nodes[PRIMARY], "mistake");
     nodes[PRIMARY].kill9();
     let [from, to] = [REPLICA, PRIMARY].map(|node| nodes[node].dir().join("dump.rdb"));
@@ -595,11 +591,11 @@ fn value_after_power_cut(nodes: &mut [Server]) -> String {
 fn keys_that_expire_in_a_snapshot_do_not_make_it_later() {
     let mut nodes = cluster(Launch::eagledb(), 1, 1);
     write(&nodes[PRIMARY], "old");
-    served(&nodes[PRIMARY], &["DEBUG", "SET-ACTIVE-EXPIRE", "0"]).assert_no_error();
-    served(&nodes[PRIMARY], &["SET", &"k".repeat(9000), "v", "PX", "1"]).assert_no_error();
-    served(&nodes[PRIMARY], &["SAVE"]).assert_no_error();
+    serve(&nodes[PRIMARY], &["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
+    serve(&nodes[PRIMARY], &["SET", &"k".repeat(9000), "v", "PX", "1"]);
+    serve(&nodes[PRIMARY], &["SAVE"]);
     write(&nodes[PRIMARY], "new");
-    served(&nodes[REPLICA], &["SAVE"]).assert_no_error();
+    serve(&nodes[REPLICA], &["SAVE"]);
     assert_eq!(value_after_power_cut(&mut nodes), "new");
 }
 
@@ -616,10 +612,10 @@ fn an_elected_replica_compares_its_files_with_those_of_the_other() {
                 .iter()
                 .all(|node| claims_fsynced_files(node) && has_record(node, 3))
         });
-        served(&nodes[PRIMARY], &["SET", "bar", "old"]).assert_no_error();
+        serve(&nodes[PRIMARY], &["SET", "bar", "old"]);
         let file = last_file(&nodes[REPLICA]);
         let shorter = std::fs::read(&file).unwrap();
-        served(&nodes[PRIMARY], &["SET", "bar", "new"]).assert_no_error();
+        serve(&nodes[PRIMARY], &["SET", "bar", "new"]);
         nodes.iter().for_each(|node| node.signal(Signal::STOP));
         nodes.iter_mut().for_each(cut_power);
         if is_shortened {
@@ -643,11 +639,11 @@ fn an_elected_replica_waits_for_the_other_through_a_second_power_cut() {
     );
     nodes[1..].iter().for_each(wait_linked);
     for (place, text) in [(1, "old"), (2, "new")] {
-        served(&nodes[PRIMARY], &["GET", "bar"]).assert_no_error();
+        serve(&nodes[PRIMARY], &["GET", "bar"]);
         let mut client = nodes[PRIMARY].client();
         client.call(&["SET", "bar", text]).assert_ok();
         assert_eq!(client.call(&["WAIT", "4", "0"]).int(), 4);
-        served(&nodes[place], &["SAVE"]).assert_no_error();
+        serve(&nodes[place], &["SAVE"]);
     }
     nodes.iter_mut().for_each(cut_power);
     // Start and kill the replica once, so that it has a pool at its next start. Without lossless failover, a replica that has loaded files
@@ -656,18 +652,16 @@ fn an_elected_replica_waits_for_the_other_through_a_second_power_cut() {
     nodes[1].start();
     nodes[1].kill9();
     let set_timeout = |node: &Server, ms: u32| {
-        served(
-            node,
-            &["CONFIG", "SET", "cluster-node-timeout", &ms.to_string()],
-        )
+        let ms = ms.to_string();
+        serve(node, &["CONFIG", "SET", "cluster-node-timeout", &ms]);
     };
     for place in [3, 4, 1] {
         nodes[place].start();
-        set_timeout(&nodes[place], 5000).assert_no_error();
+        set_timeout(&nodes[place], 5000);
     }
     wait_logged(&nodes[1], "Failover election won");
     for place in [1, 3, 4] {
-        set_timeout(&nodes[place], NEVER_MS).assert_no_error();
+        set_timeout(&nodes[place], NEVER_MS);
     }
     cut_power(&mut nodes[1]);
     // The better replica starts first. It is marked as failed, so the primary waits only two seconds for it.
@@ -681,10 +675,10 @@ fn no_stale_copy_replaces_a_pool_that_cannot_be_opened() {
     let mut nodes = cluster(Launch::eagledb(), 1, 2);
     nodes[1..].iter().for_each(wait_linked);
     write(&nodes[PRIMARY], "old");
-    served(&nodes[PRIMARY], &["SAVE"]).assert_no_error();
+    serve(&nodes[PRIMARY], &["SAVE"]);
     nodes[2].kill9();
     write(&nodes[PRIMARY], "newest");
-    served(&nodes[REPLICA], &["SAVE"]).assert_no_error();
+    serve(&nodes[REPLICA], &["SAVE"]);
     nodes[REPLICA].kill9();
     cut_power(&mut nodes[PRIMARY]);
     let pool = nodes[REPLICA].dir().join("eagle.pool");
@@ -732,8 +726,8 @@ fn a_promoted_node_hands_back_to_its_intact_former_primary() {
     wait_linked(&nodes[REPLICA]);
     write(&nodes[PRIMARY], "kept");
     nodes[PRIMARY].kill9();
-    served(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]).assert_no_error();
-    served(&nodes[REPLICA], &["GET", "bar"]).assert_no_error();
+    serve(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    serve(&nodes[REPLICA], &["GET", "bar"]);
     cut_power(&mut nodes[REPLICA]);
     nodes.iter_mut().rev().for_each(Server::start);
     wait_until("either node to follow", LONG, || {
@@ -757,10 +751,10 @@ fn a_sibling_counts_before_its_first_acknowledgement() {
     };
     nodes[1..].iter().for_each(|node| wait_keys(node, 1));
     nodes[PRIMARY].kill9();
-    served(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]).assert_no_error();
-    served(&nodes[REPLICA], &["SET", "bar", "saved"]).assert_no_error();
-    served(&nodes[REPLICA], &["SAVE"]).assert_no_error();
-    served(&nodes[REPLICA], &["MSET", "bar", "new", "{bar}2", "new"]).assert_no_error();
+    serve(&nodes[REPLICA], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    serve(&nodes[REPLICA], &["SET", "bar", "saved"]);
+    serve(&nodes[REPLICA], &["SAVE"]);
+    serve(&nodes[REPLICA], &["MSET", "bar", "new", "{bar}2", "new"]);
     wait_keys(&nodes[2], 2);
     cut_power(&mut nodes[REPLICA]);
     nodes[REPLICA].start();
@@ -771,10 +765,10 @@ fn a_sibling_counts_before_its_first_acknowledgement() {
 fn a_promoted_node_acknowledges_no_write_before_its_first_base_is_complete() {
     let launch = fsyncing(Launch::eagledb()).option("repl-diskless-sync-delay", "0");
     let [primary, mut node] = [launch.clone().start(), launch.start()];
-    served(&primary, &["SET", "bar", "old"]).assert_no_error();
-    served(&node, &["CONFIG", "SET", "rdb-key-save-delay", "2000000"]).assert_no_error();
+    serve(&primary, &["SET", "bar", "old"]);
+    serve(&node, &["CONFIG", "SET", "rdb-key-save-delay", "2000000"]);
     follow(&node, &primary);
-    served(&node, &["REPLICAOF", "NO", "ONE"]).assert_no_error();
+    serve(&node, &["REPLICAOF", "NO", "ONE"]);
     node.client().call(&["SET", "bar", "new"]).assert_ok();
     cut_power(&mut node);
     node.start();
@@ -785,7 +779,7 @@ fn a_promoted_node_acknowledges_no_write_before_its_first_base_is_complete() {
 fn health_is_critical_while_writes_wait_for_a_base_that_has_failed() {
     let launch = fsyncing(Launch::eagledb()).option("repl-diskless-sync-delay", "0");
     let [primary, node] = [launch.clone().start(), launch.start()];
-    served(&primary, &["SET", "bar", "old"]).assert_no_error();
+    serve(&primary, &["SET", "bar", "old"]);
     let blocked = (2..50).map(|number| {
         node.dir()
             .join(format!("appendonlydir/appendonly.aof.{number}.base.rdb"))
@@ -794,7 +788,7 @@ fn health_is_critical_while_writes_wait_for_a_base_that_has_failed() {
         .clone()
         .for_each(|path| std::fs::create_dir(path).unwrap());
     follow(&node, &primary);
-    served(&node, &["REPLICAOF", "NO", "ONE"]).assert_no_error();
+    serve(&node, &["REPLICAOF", "NO", "ONE"]);
     wait_until("the finding", LONG, || {
         crate::kept_copies::health(&node).contains("Writes wait for one that succeeds")
     });

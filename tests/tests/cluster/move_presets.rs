@@ -4,13 +4,13 @@
 use eagledb_tests::admin::Running;
 use eagledb_tests::preset::Preset;
 use eagledb_tests::replicas::LONG;
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Client, Cluster, KEYS_OF_ALL, Launch, Server, wait_until};
 use rustix::process::Signal;
 
 fn signed_in(node: &Server) -> Client {
     let mut client = node.client();
-    must(&mut client, "AUTH word").assert_no_error();
+    must_run(&mut client, "AUTH word");
     client
 }
 
@@ -44,7 +44,7 @@ fn an_interrupted_move_serves_and_the_preset_returns_when_redis_has_left() {
     let old = Cluster::create(vec![at_once(Launch::redis()); 3]);
     let ids = [0, 1, 2].map(|index| old.id(index));
     for node in &old.nodes {
-        must(&mut node.client(), "CONFIG SET requirepass word").assert_no_error();
+        must_run(&mut node.client(), "CONFIG SET requirepass word");
     }
     let mut new = [(); 3].map(|()| start_new(Preset::Durable));
     let line = move_line(&old.nodes[0], &new, "--yes");
@@ -95,7 +95,7 @@ fn an_interrupted_move_serves_and_the_preset_returns_when_redis_has_left() {
     let refusals = || signed_in(&new[0]).cluster_info("cluster_bus_links_refused");
     let before = refusals();
     let meet = format!("CLUSTER MEET 127.0.0.1 {}", new[0].port());
-    must(&mut stranger.client(), &meet).assert_no_error();
+    must_run(&mut stranger.client(), &meet);
     wait_until("the bus to refuse Redis", LONG, || refusals() != before);
     assert_eq!(signed_in(&new[0]).cluster_info("cluster_known_nodes"), "3");
 }
@@ -108,16 +108,15 @@ fn a_cluster_is_not_handed_over_to_nodes_that_would_reject_its_clients() {
         "ACL SETUSER mail on >second ~* +@all",
         "CONFIG SET requirepass word",
     ] {
-        must(&mut old.client(), line).assert_no_error();
+        must_run(&mut old.client(), line);
     }
     let mut new = [start_new(Preset::Cache)];
     let mut client = signed_in(&new[0]);
-    must(&mut client, "ACL SETUSER mail on >other ~* +@all").assert_no_error();
-    must(
+    must_run(&mut client, "ACL SETUSER mail on >other ~* +@all");
+    must_run(
         &mut client,
         "CONFIG SET min-replicas-to-write 2 proto-max-bulk-len 1mb",
-    )
-    .assert_no_error();
+    );
     let run = |more| start(&move_line(&old, &new, more)).finish();
     let said = run("--yes").failure();
     for words in [
@@ -137,15 +136,14 @@ fn a_cluster_is_not_handed_over_to_nodes_that_would_reject_its_clients() {
             .contains("shop is missing")
     );
     assert!(!has_in_info(&new[0], "cluster_admits_foreign"));
-    must(
+    must_run(
         &mut client,
         "CONFIG SET min-replicas-to-write 0 proto-max-bulk-len 512mb",
-    )
-    .assert_no_error();
+    );
 
     let mut running = start(&move_line(&old, &new, "--copy-users"));
     running.wait_said("Hand over now?");
-    must(&mut signed_in(&old), "ACL SETUSER late on >third").assert_no_error();
+    must_run(&mut signed_in(&old), "ACL SETUSER late on >third");
     running.answer("yes");
     assert!(running.finish().failure().contains("late is missing"));
     run("--yes --copy-users").success();
@@ -153,7 +151,7 @@ fn a_cluster_is_not_handed_over_to_nodes_that_would_reject_its_clients() {
     new[0].start();
     let mut client = new[0].client();
     for login in ["AUTH mail second", "AUTH late third", "AUTH shop first"] {
-        must(&mut client, login).assert_no_error();
+        must_run(&mut client, login);
     }
     assert!(
         client
@@ -162,7 +160,7 @@ fn a_cluster_is_not_handed_over_to_nodes_that_would_reject_its_clients() {
             .starts_with("NOPERM")
     );
 
-    must(&mut signed_in(&new[0]), "ACL DELUSER late").assert_no_error();
+    must_run(&mut signed_in(&new[0]), "ACL DELUSER late");
     wait_until("the old node to follow", LONG, || {
         signed_in(&old).info("master_link_status") == "up"
     });
@@ -174,7 +172,7 @@ fn a_cluster_is_not_handed_over_to_nodes_that_would_reject_its_clients() {
 #[test]
 fn a_move_names_a_bus_secret_that_only_some_nodes_of_eagledb_have() {
     let old = Launch::eagledb().start_alone();
-    must(&mut old.client(), "CONFIG SET requirepass word").assert_no_error();
+    must_run(&mut old.client(), "CONFIG SET requirepass word");
     let new = [start_new(Preset::Durable)];
     let said = start(&move_line(&old, &new, "--check")).finish().failure();
     assert!(said.contains("`cluster-bus-secret` is set"), "{said}");
@@ -184,9 +182,9 @@ fn a_move_names_a_bus_secret_that_only_some_nodes_of_eagledb_have() {
 fn foreign_nodes_are_admitted_only_by_a_user_who_may_change_settings() {
     let node = start_new(Preset::Durable);
     let mut client = signed_in(&node);
-    must(&mut client, "ACL SETUSER operator on >word +@all -config").assert_no_error();
+    must_run(&mut client, "ACL SETUSER operator on >word +@all -config");
     let mut operator = node.client();
-    must(&mut operator, "AUTH operator word").assert_no_error();
+    must_run(&mut operator, "AUTH operator word");
     let admit = |client: &mut Client| client.call(&["CLUSTER", "ADMIT-FOREIGN"]).expect_error();
     assert!(admit(&mut operator).starts_with("NOPERM"));
     let launch = Preset::Durable.launch().option("requirepass", "word");

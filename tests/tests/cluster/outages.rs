@@ -2,7 +2,7 @@
 //! simulation in `cluster_sim/outages` checks the same rules.
 
 use crate::kept_copies::{health, kept};
-use crate::lossless::{served, state};
+use crate::lossless::{serve, served, state};
 use crate::lost_data::{claims_fsynced_files, last_file};
 use eagledb_tests::damage::reboot;
 use eagledb_tests::preset::Preset;
@@ -87,7 +87,7 @@ impl Site {
     /// Makes the primary keep its replicas as members until it ends, even if a busy machine stalls them.
     fn keep_members(&self) {
         let line = ["CONFIG", "SET", "cluster-lossless-timeout", "600000"];
-        served(&self.nodes[0], &line).assert_no_error();
+        serve(&self.nodes[0], &line);
         wait_copies(&self.nodes[0], &self.copies.to_string());
     }
 
@@ -160,7 +160,7 @@ fn a_takeover_in_place_of_that_successor_makes_it_keep_its_writes() {
             && said.contains("1 keys: the best copy")
             && said.contains(&advice)
     });
-    served(&site.nodes[0], &["CLUSTER", "FAILOVER", "TAKEOVER"]).assert_no_error();
+    serve(&site.nodes[0], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
     site.nodes[1].start();
     let successor = site.nodes[1].port();
     site.come_to_rest();
@@ -230,7 +230,7 @@ fn a_primary_that_was_cut_off_after_restarts_keeps_no_copy() {
     site.nodes[0].signal(Signal::STOP);
     site.nodes[2..].iter_mut().for_each(Server::kill9);
     site.nodes[1..].iter_mut().for_each(Server::start);
-    served(&site.nodes[1], &["SET", "bar", "successor"]).assert_no_error();
+    serve(&site.nodes[1], &["SET", "bar", "successor"]);
     site.nodes[0].signal(Signal::CONT);
     site.assert_returns_with("successor");
 }
@@ -407,7 +407,7 @@ fn the_status_names_the_member_that_a_primary_with_the_best_copy_must_forget() {
             .text
             .contains(&advice)
     });
-    served(&site.nodes[0], &["CLUSTER", "FORGET", &id]).assert_no_error();
+    serve(&site.nodes[0], &["CLUSTER", "FORGET", &id]);
     assert_eq!(served(&site.nodes[0], &["GET", "bar"]).text(), "kept");
 }
 

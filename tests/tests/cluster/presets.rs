@@ -13,7 +13,7 @@ use eagledb_tests::pages::Reader;
 use eagledb_tests::preset::{self, Fault, Preset, Rotation};
 use eagledb_tests::replicas::{LONG, number};
 use eagledb_tests::resources::ControlGroup;
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Client, Launch, Server, wait_for, wait_until};
 
 fn logged_in(server: &Server) -> Client {
@@ -124,14 +124,13 @@ fn config_rewrite_keeps_the_values_that_differ_from_the_preset() {
     let file = "preset cache\nrequirepass old\ncluster-enabled yes";
     let mut server = Launch::eagledb().config_file(file).start();
     let mut client = server.client();
-    must(&mut client, "AUTH old").assert_no_error();
-    must(
+    must_run(&mut client, "AUTH old");
+    must_run(
         &mut client,
         "CONFIG SET maxmemory-policy noeviction requirepass word",
-    )
-    .assert_no_error();
+    );
     let secret = must(&mut client, "CONFIG GET cluster-bus-secret").items()[1].text();
-    must(&mut client, "CONFIG REWRITE").assert_no_error();
+    must_run(&mut client, "CONFIG REWRITE");
     let text = std::fs::read_to_string(server.config_path()).unwrap();
     assert!(
         !text.contains("maxmemory ") && !text.contains("dialect"),
@@ -169,7 +168,7 @@ fn a_cache_fits_its_disk_and_keeps_its_size_at_a_restart() {
             .assert_ok();
     }
     assert!(rustix::fs::statvfs(disk.dir()).is_ok_and(|disk| disk.f_bavail > disk.f_blocks / 4));
-    must(&mut client, "CONFIG REWRITE").assert_no_error();
+    must_run(&mut client, "CONFIG REWRITE");
     let text = std::fs::read_to_string(server.config_path()).unwrap();
     assert!(!text.contains("maxmemory "), "{text}");
     assert!(server.stop().success());

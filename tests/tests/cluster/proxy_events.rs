@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use eagledb_tests::routed::key_slot;
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Client, Cluster, Launch, Server, moves, preset, wait_until};
 
 const WAIT: Duration = Duration::from_secs(30);
@@ -53,7 +53,7 @@ fn in_namespace(node: &Server) -> Client {
 }
 
 fn subscribed(mut client: Client) -> Client {
-    must(&mut client, "PSUBSCRIBE __*").assert_no_error();
+    must_run(&mut client, "PSUBSCRIBE __*");
     client
 }
 
@@ -77,7 +77,7 @@ fn change_keys(primary: &Server) {
     };
     let before = expired(admin);
     for line in REWRITTEN {
-        must(writer, line).assert_no_error();
+        must_run(writer, line);
     }
     wait_until("the key and the field to expire", WAIT, || {
         expired(admin)
@@ -125,7 +125,7 @@ fn assert_all_hear_the_primary(listeners: &mut [[Client; 2]], primary: &Server, 
     // The replica has replayed all changes. So a repetition would come before this event of its own.
     let reader = &mut replica.client();
     must(reader, "READONLY").assert_ok();
-    must(reader, "GET {shop}:other-end").assert_no_error();
+    must_run(reader, "GET {shop}:other-end");
     for listener in listeners.as_flattened_mut() {
         let heard = heard_until(listener, "keymiss");
         assert_eq!(heard.len(), 2, "{heard:?}");

@@ -1,7 +1,7 @@
 //! Runs the procedures in `recovery.md`, `passwords.md` and `latency.md` exactly as the pages give them. Only ports and folders are
 //! replaced.
 
-use crate::lossless::{served, state};
+use crate::lossless::{serve, served, state};
 use eagledb_tests::damage::{flip_text, reboot};
 use eagledb_tests::disk::Disk;
 use eagledb_tests::pages::{Page, Reader};
@@ -137,7 +137,7 @@ fn the_last_of_three_nodes_goes_on() {
     reader.follow(&PAGE.block("take over"));
     reader.follow(&PAGE.block("forget the lost nodes"));
     assert_eq!(served(&nodes[1], &["GET", "order"]).text(), "paid");
-    served(&nodes[1], &["SET", "order", "sent"]).assert_no_error();
+    serve(&nodes[1], &["SET", "order", "sent"]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Filters and sketches in a cluster. `forwarding.rs` and `cross_slot.rs` try each of their commands through another node.
 
 use super::move_pair::{PATIENCE, Pair};
-use eagledb_tests::sketches::{change, digests, fill, must, numbers};
+use eagledb_tests::sketches::{change, digests, fill, must, must_run, numbers};
 use eagledb_tests::{Cluster, Launch, Peer, wait_stopped, wait_until};
 use rustix::process::Signal;
 
@@ -12,7 +12,7 @@ fn values_of_all_types_move_and_then_change_as_before() {
     let mut client = pair.client(0);
     fill(&mut client, "{b}");
     for key in eagledb_tests::sketches::KEYS {
-        must(&mut client, &format!("COPY {{b}}{key} {{bar}}{key}")).assert_no_error();
+        must_run(&mut client, &format!("COPY {{b}}{key} {{bar}}{key}"));
     }
     pair.move_from(0);
     change(&mut client, "{bar}", 1);
@@ -44,23 +44,22 @@ fn a_large_filter_moves_in_pieces_while_it_grows() {
     client
         .call(&[b"BF.LOADCHUNK", &b"bar"[..], b"1", &header])
         .assert_ok();
-    must(&mut client, &format!("BF.MADD bar {}", numbers(0..900))).assert_no_error();
-    must(&mut client, "PEXPIREAT bar 32503680000000").assert_no_error();
+    must_run(&mut client, &format!("BF.MADD bar {}", numbers(0..900)));
+    must_run(&mut client, "PEXPIREAT bar 32503680000000");
     pair.begin_and_hold();
     pair.0.nodes[1].signal(Signal::STOP);
     wait_stopped(pair.0.nodes[1].pid());
-    must(&mut client, "COPY bar {b}large").assert_no_error();
+    must_run(&mut client, "COPY bar {b}large");
     wait_until("the socket to be full", PATIENCE, || {
         let unsent: usize = pair.field(0, "remaining_repl_size").parse().unwrap();
         assert!(unsent < 1 << 20, "{unsent} bytes wait at once");
         unsent >= 64 << 10
     });
     for key in ["{b}large", "bar"] {
-        must(
+        must_run(
             &mut client,
             &format!("BF.MADD {key} {}", numbers(900..1100)),
-        )
-        .assert_no_error();
+        );
     }
     pair.0.nodes[1].signal(Signal::CONT);
     pair.release();
@@ -91,10 +90,10 @@ fn a_move_to_valkey_without_the_module_fails_and_keeps_the_filter() {
 fn a_namespace_prefixes_all_keys_of_a_merge() {
     let cluster = Cluster::forwarding();
     let mut outside = cluster.nodes[0].client();
-    must(&mut outside, "CMS.INITBYDIM a 9 9").assert_no_error();
+    must_run(&mut outside, "CMS.INITBYDIM a 9 9");
     for (number, node) in cluster.nodes.iter().enumerate() {
         let mut client = node.client();
-        must(&mut client, "CLIENT NAMESPACE shop").assert_no_error();
+        must_run(&mut client, "CLIENT NAMESPACE shop");
         if number == 0 {
             for line in [
                 "CMS.INITBYDIM a 8 2",
@@ -102,7 +101,7 @@ fn a_namespace_prefixes_all_keys_of_a_merge() {
                 "CMS.INCRBY b x 1",
                 "TDIGEST.CREATE c",
             ] {
-                must(&mut client, line).assert_no_error();
+                must_run(&mut client, line);
             }
         }
         for line in [
@@ -110,7 +109,7 @@ fn a_namespace_prefixes_all_keys_of_a_merge() {
             &format!("TDIGEST.ADD c {number}"),
             "TDIGEST.MERGE d 1 c",
         ] {
-            must(&mut client, line).assert_no_error();
+            must_run(&mut client, line);
         }
         assert_eq!(
             must(&mut client, "CMS.QUERY a x").items()[0].int(),

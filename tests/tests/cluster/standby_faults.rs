@@ -13,7 +13,7 @@ use eagledb_tests::archives::{
     start_follower, stop, text, wait_applied, wait_archived,
 };
 use eagledb_tests::replicas::LONG;
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Cluster, Launch, Seeds, Server, damage, wait_until};
 use rustix::process::Signal;
 use tempfile::TempDir;
@@ -158,14 +158,14 @@ impl Sites {
         self.follower.wait_said("The standby is loaded");
         if step == Step::Replacing {
             let mut client = self.standby().client();
-            must(&mut client, "CLIENT PAUSE 60000 WRITE").assert_no_error();
+            must_run(&mut client, "CLIENT PAUSE 60000 WRITE");
             wait_until("the first batch of the load", LONG, || {
                 client.info("blocked_clients") != "0"
                     || self.figure("standby_loading") == 1
                     || self.figure("standby_latest_instant_ms") >= self.moved_ms
             });
             self.follower.signal(Signal::STOP);
-            must(&mut client, "CLIENT UNPAUSE").assert_no_error();
+            must_run(&mut client, "CLIENT UNPAUSE");
         }
         self.follower.signal(Signal::STOP);
     }
@@ -175,16 +175,16 @@ impl Sites {
         let dead = self.source.id(1);
         self.source.nodes.pop().unwrap().kill9();
         let mut first = self.source.nodes[0].client();
-        must(&mut first, &format!("CLUSTER FORGET {dead}")).assert_no_error();
+        must_run(&mut first, &format!("CLUSTER FORGET {dead}"));
         let slot = must(&mut first, "CLUSTER KEYSLOT 3").int();
         let add = format!("CLUSTER ADDSLOTSRANGE 8000 16383 {slot} {slot}");
         if is_by_new_node {
             let new = node(archived()).start();
             let port = self.source.nodes[0].port();
-            must(&mut new.client(), &format!("CLUSTER MEET 127.0.0.1 {port}")).assert_no_error();
+            must_run(&mut new.client(), &format!("CLUSTER MEET 127.0.0.1 {port}"));
             self.source.nodes.push(new);
         }
-        must(&mut self.source.nodes.last().unwrap().client(), &add).assert_no_error();
+        must_run(&mut self.source.nodes.last().unwrap().client(), &add);
         self.source.wait_agreed();
     }
 
@@ -204,7 +204,7 @@ impl Sites {
             Fault::StandbyKilled | Fault::StandbyRebooted => restart(&mut self.second.nodes[0]),
             Fault::StandbyFailsOver => {
                 self.second.nodes[0].kill9();
-                must(&mut self.standby().client(), "CLUSTER FAILOVER TAKEOVER").assert_no_error();
+                must_run(&mut self.standby().client(), "CLUSTER FAILOVER TAKEOVER");
             }
             Fault::WorkDirGone => {
                 std::fs::remove_dir_all(self.work.path()).unwrap();

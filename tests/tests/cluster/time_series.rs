@@ -2,7 +2,7 @@
 
 use super::move_pair::{PATIENCE, Pair, SLOT, run};
 use eagledb_tests::replicas::{follow, number, wait_online};
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Cluster, Launch, wait_until};
 
 #[test]
@@ -10,17 +10,16 @@ fn each_node_answers_as_one_server_or_fails() {
     let (mut cluster, single) = (Cluster::forwarding(), Launch::eagledb().start());
     for mut client in [cluster.nodes[0].client(), single.client()] {
         for key in 0..12 {
-            must(
+            must_run(
                 &mut client,
                 &format!(
                     "TS.ADD k{key} {} 0.{key}1 LABELS all 1 group {}",
                     key % 2,
                     key % 3
                 ),
-            )
-            .assert_no_error();
+            );
         }
-        must(&mut client, "TS.MADD k1 7 1 k2 7 2 k3 7 3").assert_no_error();
+        must_run(&mut client, "TS.MADD k1 7 1 k2 7 2 k3 7 3");
     }
     for (node, setting) in
         cluster
@@ -49,18 +48,17 @@ fn each_node_answers_as_one_server_or_fails() {
         .error()
         .is_some()
     );
-    must(
+    must_run(
         &mut client,
         &format!("CLUSTER SETSLOT 0 MIGRATING {}", cluster.id(1)),
-    )
-    .assert_no_error();
+    );
     assert!(
         run(&mut client, "TS.QUERYINDEX all=1")
             .expect_error()
             .starts_with("TRYAGAIN")
     );
-    must(&mut client, "CLUSTER SETSLOT 0 STABLE").assert_no_error();
-    must(&mut client, "CONFIG SET cluster-proxy-timeout 200").assert_no_error();
+    must_run(&mut client, "CLUSTER SETSLOT 0 STABLE");
+    must_run(&mut client, "CONFIG SET cluster-proxy-timeout 200");
     cluster.nodes[2].kill9();
     let reply = run(&mut client, "TS.QUERYINDEX all=1");
     assert!(reply.expect_error().contains("forwarding"), "{reply:?}");
@@ -70,20 +68,18 @@ fn each_node_answers_as_one_server_or_fails() {
 fn queries_keep_to_key_patterns_and_namespaces() {
     let cluster = Cluster::forwarding();
     for key in ["a", "b", "c", "{shop}x"] {
-        must(
+        must_run(
             &mut cluster.nodes[0].client(),
             &format!("TS.ADD {key} 1 1 LABELS all 1 name {key}"),
-        )
-        .assert_no_error();
+        );
     }
     for (number, node) in cluster.nodes.iter().enumerate() {
         let mut client = node.client();
-        must(
+        must_run(
             &mut client,
             &format!("ACL SETUSER reader{number} on nopass ~a +ts.mget +ts.queryindex"),
-        )
-        .assert_no_error();
-        must(&mut client, &format!("AUTH reader{number} any")).assert_no_error();
+        );
+        must_run(&mut client, &format!("AUTH reader{number} any"));
         assert_eq!(
             format!("{:?}", must(&mut client, "TS.QUERYINDEX all=1")),
             r#"["a"]"#
@@ -103,7 +99,7 @@ fn queries_keep_to_key_patterns_and_namespaces() {
             "TS.CREATERULE s t AGGREGATION sum 5",
             "TS.MADD s 1 2 s 5 3",
         ] {
-            must(&mut client, line).assert_no_error();
+            must_run(&mut client, line);
         }
         assert_eq!(
             format!("{:?}", must(&mut client, "TS.MGET FILTER all=1")),
@@ -132,7 +128,7 @@ fn the_stream_of_a_cluster_repeats_results_without_harm() {
         "TS.ADD {b}s 140 6",
         "DEBUG LOADAOF",
     ] {
-        must(&mut client, line).assert_no_error();
+        must_run(&mut client, line);
     }
     assert_eq!(
         format!("{:?}", must(&mut client, "TS.RANGE {b}u - +")),
@@ -146,29 +142,27 @@ fn rules_and_queries_work_while_their_slot_moves() {
     let launch = Launch::eagledb().option("cluster-routing", "proxy");
     let pair = Pair::of([launch.clone(), launch]);
     let (mut client, targets) = (pair.client(0), ["{b}a", "{b}z"]);
-    must(&mut client, "TS.CREATE {b}k LABELS all 1").assert_no_error();
+    must_run(&mut client, "TS.CREATE {b}k LABELS all 1");
     for target in targets {
-        must(&mut client, &format!("TS.CREATE {target} LABELS all 1")).assert_no_error();
-        must(
+        must_run(&mut client, &format!("TS.CREATE {target} LABELS all 1"));
+        must_run(
             &mut client,
             &format!("TS.CREATERULE {{b}}k {target} AGGREGATION sum 2"),
-        )
-        .assert_no_error();
+        );
     }
     let mut samples = (0..).map(|time| format!(" {{b}}k {time} {}", f64::from(time).sin()));
-    must(
+    must_run(
         &mut client,
         &format!(
             "TS.MADD{}",
             samples.by_ref().take(20_000).collect::<String>()
         ),
-    )
-    .assert_no_error();
+    );
     std::thread::scope(|threads| {
         let mover = threads.spawn(|| [0, 1, 0].map(|from| pair.move_from(from)));
         while !mover.is_finished() {
             for sample in samples.by_ref().take(20) {
-                must(&mut client, &format!("TS.ADD{sample}")).assert_no_error();
+                must_run(&mut client, &format!("TS.ADD{sample}"));
             }
             let reply = run(&mut client, "TS.QUERYINDEX all=1");
             assert!(
@@ -200,11 +194,10 @@ fn no_bucket_is_closed_while_the_keys_of_its_rule_are_on_two_nodes() {
     let pair = Pair::of([Launch::eagledb(), Launch::eagledb()]);
     let migrate = |key| format!("MIGRATE 127.0.0.1 {} {key} 0 60000", pair.0.nodes[1].port());
     let [mut source, mut target] = [0, 1].map(|node| pair.client(node));
-    must(
+    must_run(
         &mut target,
         &format!("CLUSTER SETSLOT {SLOT} IMPORTING {}", pair.0.id(0)),
-    )
-    .assert_no_error();
+    );
     for line in [
         "TS.CREATE {b}s",
         "TS.CREATE {b}t",
@@ -215,7 +208,7 @@ fn no_bucket_is_closed_while_the_keys_of_its_rule_are_on_two_nodes() {
         &migrate("{b}t"),
         "TS.ADD {b}s 1 2",
     ] {
-        must(&mut source, line).assert_no_error();
+        must_run(&mut source, line);
     }
     for line in [
         "TS.ADD {b}s 10 1",
@@ -233,7 +226,7 @@ fn no_bucket_is_closed_while_the_keys_of_its_rule_are_on_two_nodes() {
     let refusal = run(&mut source, &format!("EVAL {script} 1 {{b}}s"));
     assert!(refusal.expect_error().starts_with("TRYAGAIN"));
     for line in ["MULTI", "TS.ADD {b}s 4 5", "TS.ADD {b}s 10 1"] {
-        must(&mut source, line).assert_no_error();
+        must_run(&mut source, line);
     }
     assert!(
         run(&mut source, "EXEC")
@@ -245,7 +238,7 @@ fn no_bucket_is_closed_while_the_keys_of_its_rule_are_on_two_nodes() {
         "CONFIG SET cluster-proxy-timeout 1500",
         "CLIENT ROUTING PROXY",
     ] {
-        must(&mut forwarded, line).assert_no_error();
+        must_run(&mut forwarded, line);
     }
     let refusal = run(&mut forwarded, "TS.MADD {b}x 11 1 {b}s 11 1").expect_error();
     assert!(refusal.starts_with("TRYAGAIN"), "{refusal}");
@@ -253,9 +246,9 @@ fn no_bucket_is_closed_while_the_keys_of_its_rule_are_on_two_nodes() {
     // The keys of two slots are not written atomically.
     let refusal = run(&mut forwarded, "TS.MADD {f}x 11 1 {b}s 11 1").expect_error();
     assert!(refusal.starts_with("ERR only a part"), "{refusal}");
-    must(&mut source, &migrate("{b}s")).assert_no_error();
+    must_run(&mut source, &migrate("{b}s"));
     for line in ["ASKING", "TS.ADD {b}s 10 1", "ASKING"] {
-        must(&mut target, line).assert_no_error();
+        must_run(&mut target, line);
     }
     assert_eq!(
         format!("{:?}", must(&mut target, "TS.GET {b}t")),
@@ -276,9 +269,9 @@ pub fn assert_pieces_cause_a_snapshot(module: &str, lines: &[&str]) {
     follow(&redis, &pair.0.nodes[1]);
     wait_online(&pair.0.nodes[1]);
     // This Redis could not load the snapshot.
-    must(&mut target, "CONFIG SET repl-diskless-sync-delay 300").assert_no_error();
+    must_run(&mut target, "CONFIG SET repl-diskless-sync-delay 300");
     for line in lines {
-        must(&mut source, line).assert_no_error();
+        must_run(&mut source, line);
     }
     pair.begin(0);
     wait_until("a second snapshot", PATIENCE, || {

@@ -2,7 +2,7 @@
 
 use super::move_pair::{PATIENCE, Pair};
 use eagledb_tests::replicas::{follow, wait_online};
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::must_run;
 use eagledb_tests::vector_sets::{assert_searchable, changes, fill, graph, run};
 use eagledb_tests::{Launch, Peer, wait_stopped, wait_until};
 use rustix::process::Signal;
@@ -35,7 +35,7 @@ fn a_large_set_moves_in_pieces_while_it_changes() {
     pair.begin_and_hold();
     pair.0.nodes[1].signal(Signal::STOP);
     wait_stopped(pair.0.nodes[1].pid());
-    must(&mut client, "COPY bar {b}large").assert_no_error();
+    must_run(&mut client, "COPY bar {b}large");
     wait_until("the socket to be full", PATIENCE, || {
         let unsent: usize = pair.field(0, "remaining_repl_size").parse().unwrap();
         assert!(unsent < 3 << 20, "{unsent} bytes wait at once");

@@ -55,6 +55,7 @@ impl Folder {
             "4",
             here,
             "settings",
+            "checkout",
         ];
         tool::run("env", &line, &jobs, Duration::from_secs(120))
     }

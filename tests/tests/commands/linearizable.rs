@@ -9,7 +9,7 @@
 
 use eagledb_tests::linearizable::{History, Plan, Verdict, explain, furthest, record, smallest};
 use eagledb_tests::replicas::LONG;
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::must_run;
 use eagledb_tests::{Launch, Seeds, Server, number_from_env, wait_until};
 
 /// More states than a round of this size ever needs. Below this limit, the search is exact.
@@ -162,13 +162,13 @@ fn a_packet_of_reads_is_whole_if_one_needs_the_lock() {
     let launch = Launch::eagledb().option("worker-threads", "4");
     let server = start(launch.on_all_threads());
     let mut client = server.client();
-    must(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0").assert_no_error();
+    must_run(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0");
     let document = format!("{:?}", Vec::from_iter(0..20_000)).replace(' ', "");
-    must(&mut client, &format!("JSON.SET {{a}}large $ {document}")).assert_no_error();
+    must_run(&mut client, &format!("JSON.SET {{a}}large $ {document}"));
     for key in 0..KEYS {
-        must(&mut client, &format!("SET {{a}}key{key} x PX 1")).assert_no_error();
-        must(&mut client, &format!("HSET {{a}}hash {key} x kept x")).assert_no_error();
-        must(&mut client, &format!("HPEXPIRE {{a}}hash 5 FIELDS 1 {key}")).assert_no_error();
+        must_run(&mut client, &format!("SET {{a}}key{key} x PX 1"));
+        must_run(&mut client, &format!("HSET {{a}}hash {key} x kept x"));
+        must_run(&mut client, &format!("HPEXPIRE {{a}}hash 5 FIELDS 1 {key}"));
     }
     let read = |line: &str, first: usize| {
         let mut reader = server.client();

@@ -1,16 +1,16 @@
 //! ACL rules for the commands that Redis has in modules.
 
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Client, Launch};
 
 /// Whether `rules` allow a request. The rules that the server shows for them must decide alike.
 fn allows(client: &mut Client, rules: &str, line: &str) -> bool {
-    must(client, &format!("ACL SETUSER given reset {rules}")).assert_no_error();
+    must_run(client, &format!("ACL SETUSER given reset {rules}"));
     let users = must(client, "ACL LIST");
     let shown = users.items()[1]
         .text()
         .replace("user given", "ACL SETUSER shown reset");
-    must(client, &shown).assert_no_error();
+    must_run(client, &shown);
     let [given, shown] = ["given", "shown"]
         .map(|user| must(client, &format!("ACL DRYRUN {user} {line}")).text() == "OK");
     assert_eq!(given, shown, "{rules}: {line}");

@@ -2,7 +2,7 @@
 
 use eagledb_tests::inputs::input;
 use eagledb_tests::pages::{Page, Reader};
-use eagledb_tests::sketches::{fill, must, numbers};
+use eagledb_tests::sketches::{fill, must, must_run, numbers};
 use eagledb_tests::{Client, Launch, Reply, preset};
 
 #[track_caller]
@@ -27,7 +27,7 @@ fn replies_are_those_of_redisbloom() {
         let (protocol, request, reply): (u8, Vec<String>, String) =
             serde_json::from_str(line).expect("a case");
         if request == ["FLUSHALL"] {
-            must(&mut client, &format!("HELLO {protocol}")).assert_no_error();
+            must_run(&mut client, &format!("HELLO {protocol}"));
         }
         let found = client.call(&request.iter().map(bytes).collect::<Vec<_>>());
         assert_eq!(
@@ -55,9 +55,9 @@ fn valkeys_dialect_creates_filters_of_its_own_family() {
             .text()
             .contains("module:name=bf,ver=10000,")
     );
-    must(&mut client, "HELLO 3").assert_no_error();
+    must_run(&mut client, "HELLO 3");
     // The filter for one item has 24 bits. One of 40 random seeds would make its second item a false positive.
-    must(&mut client, "CONFIG SET bf.bloom-use-random-seed no").assert_no_error();
+    must_run(&mut client, "CONFIG SET bf.bloom-use-random-seed no");
     assert_replies(
         &mut client,
         &[
@@ -106,7 +106,7 @@ fn zeros_take_no_room_and_sizes_have_limits() {
             .contains("module:name=bf,ver=80800,")
     );
     let mut usage = |line: &str| {
-        must(&mut client, line).assert_no_error();
+        must_run(&mut client, line);
         must(&mut client, "MEMORY USAGE k").int()
     };
     // The first array has 224 bytes, and the second bitmap 1,378,472.
@@ -168,7 +168,7 @@ fn sketches_work_in_transactions_and_scripts_and_under_rights() {
             ("WATCH bloom", "+OK"),
         ],
     );
-    must(&mut other, "BF.ADD bloom c").assert_no_error();
+    must_run(&mut other, "BF.ADD bloom c");
     assert_replies(
         &mut client,
         &[
@@ -204,10 +204,10 @@ fn a_change_raises_an_event_and_invalidates_caches() {
             "CONFIG SET notify-keyspace-events Edg",
             "PSUBSCRIBE __keyevent*",
         ] {
-            must(&mut listener, line).assert_no_error();
+            must_run(&mut listener, line);
         }
-        must(&mut cache, "HELLO 3").assert_no_error();
-        must(&mut cache, "CLIENT TRACKING ON").assert_no_error();
+        must_run(&mut cache, "HELLO 3");
+        must_run(&mut cache, "CLIENT TRACKING ON");
         // An item that the filter has changes nothing.
         assert_eq!(must(&mut writer, "BF.ADD small 1").int(), 0);
         for (read, write, event) in [
@@ -221,8 +221,8 @@ fn a_change_raises_an_event_and_invalidates_caches() {
                 "tdigest.reset",
             ),
         ] {
-            must(&mut cache, read).assert_no_error();
-            must(&mut writer, write).assert_no_error();
+            must_run(&mut cache, read);
+            must_run(&mut writer, write);
             let key = write.split(' ').nth(1).expect("a key");
             assert_eq!(
                 listener.message()[2..],
@@ -247,7 +247,7 @@ fn readers_on_other_threads_see_whole_changes() {
         "CF.RESERVE cuckoo 512",
         "CF.ADD cuckoo kept",
     ] {
-        must(&mut writer, line).assert_no_error();
+        must_run(&mut writer, line);
     }
     std::thread::scope(|threads| {
         let mut reader = server.client();
@@ -269,7 +269,7 @@ fn readers_on_other_threads_see_whole_changes() {
         });
         let items = numbers(0..700);
         while !reading.is_finished() {
-            must(&mut writer, &format!("CF.INSERT cuckoo ITEMS {items}")).assert_no_error();
+            must_run(&mut writer, &format!("CF.INSERT cuckoo ITEMS {items}"));
             let change = |item| {
                 [
                     vec!["CF.DEL", "cuckoo", item],

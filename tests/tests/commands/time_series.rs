@@ -2,7 +2,7 @@
 
 use eagledb_tests::inputs::input;
 use eagledb_tests::pages::{Page, Reader};
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Client, Launch, Reply, preset};
 
 /// Runs requests that are separated by semicolons, and returns the last reply.
@@ -26,7 +26,7 @@ fn replies_are_those_of_redistimeseries() {
         let (protocol, request, reply): (u8, Vec<String>, String) =
             serde_json::from_str(line).expect("a case");
         if request == ["FLUSHALL"] {
-            must(&mut client, &format!("HELLO {protocol}")).assert_no_error();
+            must_run(&mut client, &format!("HELLO {protocol}"));
         }
         assert_eq!(
             client.call(&request),
@@ -100,12 +100,11 @@ fn directives_give_defaults_and_rules_raise_events() {
             "{setting}"
         );
     }
-    must(
+    must_run(
         &mut client,
         "CONFIG SET ts-compaction-policy max:1s:0;sum:1M:1d:5m ts-duplicate-policy sum",
-    )
-    .assert_no_error();
-    must(&mut listener, "SUBSCRIBE __keyevent@0__:ts.add:dest").assert_no_error();
+    );
+    must_run(&mut listener, "SUBSCRIBE __keyevent@0__:ts.add:dest");
     let found = run(
         &mut client,
         "TS.ADD k 7 1 LABELS a b; TS.ADD k 7 2; TS.ADD k 1000 9; TS.MGET FILTER a=b aggregation!=",
@@ -152,7 +151,7 @@ fn rules_and_queries_by_label_keep_series_from_eviction() {
         .option("maxmemory-policy", "allkeys-lfu")
         .start();
     let mut client = server.client();
-    must(&mut client, "CONFIG SET lfu-log-factor 0 lfu-decay-time 0").assert_no_error();
+    must_run(&mut client, "CONFIG SET lfu-log-factor 0 lfu-decay-time 0");
     run(
         &mut client,
         "TS.CREATE s; TS.CREATE t LABELS a b; TS.CREATERULE s t AGGREGATION sum 5; TS.MADD s 0 1 s 5 1",
@@ -164,7 +163,7 @@ fn rules_and_queries_by_label_keep_series_from_eviction() {
         ("TS.QUERYINDEX a=b", false),
     ] {
         let before = must(&mut client, "OBJECT FREQ t").int();
-        must(&mut client, line).assert_no_error();
+        must_run(&mut client, line);
         assert_eq!(
             must(&mut client, "OBJECT FREQ t").int() > before,
             is_use,
@@ -216,11 +215,10 @@ fn the_index_forgets_labels_that_a_series_has_lost() {
     let mut client = server.client();
     let names = |client: &mut Client, filter| client.call(&["TS.QUERYINDEX", filter]).items().len();
     for number in 0..300 {
-        must(
+        must_run(
             &mut client,
             &format!("TS.CREATE {{t}}{number} LABELS a old"),
-        )
-        .assert_no_error();
+        );
     }
     assert_eq!(names(&mut client, "a=old"), 300);
     run(
@@ -241,7 +239,7 @@ fn the_index_forgets_labels_that_a_series_has_lost() {
         "COPY kept kept DB 1; SELECT 1; TS.ALTER kept LABELS a new; TS.QUERYINDEX a=old; SELECT 0",
     );
     for number in 0..300 {
-        must(&mut client, &format!("TS.ALTER {{t}}{number} LABELS a new")).assert_no_error();
+        must_run(&mut client, &format!("TS.ALTER {{t}}{number} LABELS a new"));
     }
     assert_eq!(names(&mut client, "a=new"), 300);
     let _slow = eagledb_tests::extremes::hold_slot(&server);

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use eagledb_tests::inputs::input;
 use eagledb_tests::pages::{Page, Reader};
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::vector_sets::{
     addition, assert_searchable, changes, fill, graph, run, texts, vector,
 };
@@ -82,7 +82,7 @@ fn a_payload_goes_to_redis_changes_there_and_comes_back() {
             ("VALUES", "REDUCE 4 VALUES"),
         ] {
             let vary = |line: String| line.replace(plain, variant);
-            must(&mut ours, "DEL k").assert_no_error();
+            must_run(&mut ours, "DEL k");
             run(
                 &mut ours,
                 (0..150).map(|name| vary(addition("k", name, name))),
@@ -222,8 +222,8 @@ fn a_search_on_another_thread_is_in_the_slow_log() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
     fill(&mut client, "k", 0..150);
-    must(&mut client, "CONFIG SET slowlog-log-slower-than 1").assert_no_error();
-    must(&mut client, "SLOWLOG RESET").assert_no_error();
+    must_run(&mut client, "CONFIG SET slowlog-log-slower-than 1");
+    must_run(&mut client, "SLOWLOG RESET");
     let filter = format!("'{}'", "x".repeat(500_000));
     client
         .call(&["VSIM", "k", "ELE", "1", "TRUTH", "FILTER", &filter])

@@ -12,7 +12,7 @@ use eagledb_tests::examples::{EXAMPLES, LIBRARY, SCRIPT, words};
 use eagledb_tests::monitoring::{Watched, metric};
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::replicas::{LONG, fill, follow, generate};
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Client, Launch, Line, Server, preset, wait_until};
 use rustix::process::Signal;
 use tempfile::TempDir;
@@ -34,7 +34,7 @@ fn prolong_lives(client: &mut Client) {
     let script = "for _, key in ipairs(redis.call('KEYS', '*')) do \
                   if redis.call('PTTL', key) > 0 then redis.call('PEXPIRE', key, 9000000) end end";
     for db in 0..16 {
-        must(client, &format!("SELECT {db}")).assert_no_error();
+        must_run(client, &format!("SELECT {db}"));
         assert_eq!(client.call(&["EVAL", script, "0"]).error(), None);
     }
 }
@@ -48,11 +48,11 @@ fn the_page_leads_from_a_flushall_back_to_the_data() {
     let archive = reader.path().join("shop");
     let _archiver = start_archiver(&server, text(&archive), &[]);
     let mut client = server.client();
-    must(&mut client, "SET after-the-snapshot 1").assert_no_error();
+    must_run(&mut client, "SET after-the-snapshot 1");
     let expected = facts([server.client()]);
     wait_archived(&mut client);
-    must(&mut client, "FLUSHALL").assert_no_error();
-    must(&mut client, "SET after-the-mistake 1").assert_no_error();
+    must_run(&mut client, "FLUSHALL");
+    must_run(&mut client, "SET after-the-mistake 1");
     wait_archived(&mut client);
 
     let block = Page("archive.md").block("undo a flushall");
@@ -93,7 +93,7 @@ fn every_command_reaches_a_restore_and_a_standby() {
         "HSET book:1 title sky",
         "SWAPDB 1 2",
     ] {
-        must(&mut client, line).assert_no_error();
+        must_run(&mut client, line);
     }
     prolong_lives(&mut client);
     wait_applied(&mut second.client());
@@ -121,7 +121,7 @@ fn a_missing_cut_or_altered_object_is_named_before_anything_changes() {
     fill(&server);
     let archiver = start_archiver(&server, archive, &[]);
     for _ in 0..2 {
-        must(&mut server.client(), "INCR count").assert_no_error();
+        must_run(&mut server.client(), "INCR count");
         wait_archived(&mut server.client());
     }
     archiver.signal(Signal::TERM);
@@ -129,7 +129,7 @@ fn a_missing_cut_or_altered_object_is_named_before_anything_changes() {
     admin::run(&["archive", "verify", archive]).success();
 
     let target = Launch::eagledb().start();
-    must(&mut target.client(), "SET precious 1").assert_no_error();
+    must_run(&mut target.client(), "SET precious 1");
     let segments = files(&folder.path().join("log"));
     let snapshots = files(&folder.path().join("snapshots"));
     for path in [&snapshots[0], &segments[segments.len() - 2]] {
@@ -173,7 +173,7 @@ fn restore_over_snapshot(before: &[Vec<String>], after: &[Vec<String>]) -> bool 
     client
         .call(&["FUNCTION", "LOAD", LIBRARY])
         .assert_no_error();
-    must(&mut client, "SET untouched 1").assert_no_error();
+    must_run(&mut client, "SET untouched 1");
     let payload = must(&mut client, "DUMP untouched");
     let words = [
         &b"RESTORE"[..],
@@ -282,7 +282,7 @@ fn an_archive_has_one_source_one_writer_and_one_key() {
     let (archive, key) = (text(&archive), ["--key-file", text(&key_file)]);
     let server = Launch::eagledb().start();
     let first = start_archiver(&server, archive, &key);
-    must(&mut server.client(), "SET name a-secret-value").assert_no_error();
+    must_run(&mut server.client(), "SET name a-secret-value");
     wait_archived(&mut server.client());
     for path in files(Path::new(archive)) {
         let bytes = fs::read(path).unwrap_or_default();
@@ -302,7 +302,7 @@ fn an_archive_has_one_source_one_writer_and_one_key() {
     assert!(said.contains("is no archive"), "{said}");
 
     first.signal(Signal::STOP);
-    must(&mut server.client(), "SET name later").assert_no_error();
+    must_run(&mut server.client(), "SET name later");
     let _second = start_archiver(&server, archive, &key);
     first.signal(Signal::CONT);
     let said = first.finish().failure();
@@ -322,7 +322,7 @@ fn a_stalled_archiver_delays_no_client_and_leaves_a_gap_that_is_shown_and_closed
     let (server, archive) = (&watched.server, text(folder.path()));
     let mut archiver = start_archiver(server, archive, &[]);
     let mut client = server.client();
-    must(&mut client, "SET stage before").assert_no_error();
+    must_run(&mut client, "SET stage before");
     let before_ms = wait_archived(&mut client);
     assert_eq!(
         client.call(&["WAIT", "1", "1"]).int(),
@@ -336,7 +336,7 @@ fn a_stalled_archiver_delays_no_client_and_leaves_a_gap_that_is_shown_and_closed
         client.run_all(&vec![vec!["SET", "filler", &value]; 30]);
         now_ms() > stalled_ms + 2500
     });
-    must(&mut client, "SET stage after").assert_no_error();
+    must_run(&mut client, "SET stage after");
     archiver.signal(Signal::CONT);
     archiver.wait_said("its backlog has moved on");
     archiver.wait_said("has a GAP");
@@ -373,12 +373,12 @@ fn writes_without_marks_are_a_gap_and_a_restart_with_marks_is_none() {
         wait_until("a later instant", LONG, || now_ms() > until_ms);
         now_ms()
     };
-    must(&mut server.client(), "SET stage restarted").assert_no_error();
+    must_run(&mut server.client(), "SET stage restarted");
     let restarted_ms = wait_ms(200);
-    must(&mut server.client(), "SET stage marked").assert_no_error();
-    must(&mut server.client(), "CONFIG SET archive-mode no").assert_no_error();
+    must_run(&mut server.client(), "SET stage marked");
+    must_run(&mut server.client(), "CONFIG SET archive-mode no");
     let unmarked_ms = wait_ms(1500);
-    must(&mut server.client(), "SET stage unmarked").assert_no_error();
+    must_run(&mut server.client(), "SET stage unmarked");
     archiver.signal(Signal::CONT);
     let last_ms = wait_archived(&mut server.client());
 
@@ -446,8 +446,8 @@ fn a_pattern_users_and_settings_can_be_restored_and_a_key_s_changes_found() {
     let folder = TempDir::new().unwrap();
     let (server, archive) = (Launch::eagledb().start(), text(folder.path()));
     let mut client = server.client();
-    must(&mut client, "ACL SETUSER clerk on >word ~cart:* +get").assert_no_error();
-    must(&mut client, "CONFIG SET maxmemory-policy allkeys-lru").assert_no_error();
+    must_run(&mut client, "ACL SETUSER clerk on >word ~cart:* +get");
+    must_run(&mut client, "CONFIG SET maxmemory-policy allkeys-lru");
     let _archiver = start_archiver(&server, archive, &["--users", "--settings"]);
     for line in [
         "SET draft 1",
@@ -455,11 +455,11 @@ fn a_pattern_users_and_settings_can_be_restored_and_a_key_s_changes_found() {
         "SET other 1",
         "SET cart:2 1 PX 4000",
     ] {
-        must(&mut client, line).assert_no_error();
+        must_run(&mut client, line);
     }
     wait_archived(&mut client);
-    must(&mut client, "SET cart:1 wrong").assert_no_error();
-    must(&mut client, "SET other 2").assert_no_error();
+    must_run(&mut client, "SET cart:1 wrong");
+    must_run(&mut client, "SET other 2");
     wait_until("a key to expire", LONG, || get(&server, "cart:2").is_none());
     wait_archived(&mut client);
 
@@ -510,30 +510,29 @@ fn writes_that_a_failover_has_discarded_are_only_in_earlier_instants() {
     let at_once = || Launch::eagledb().option("repl-diskless-sync-delay", "0");
     let (mut primary, replica) = (at_once().start(), at_once().start());
     let line = Line::to(primary.port());
-    must(
+    must_run(
         &mut replica.client(),
         &format!("REPLICAOF 127.0.0.1 {}", line.port()),
-    )
-    .assert_no_error();
+    );
     eagledb_tests::replicas::wait_linked(&replica);
     let mut archiver = start_archiver(&primary, archive, &[]);
     let second = standby().start();
     let mut follower = start_follower(&second, archive, &[]);
     let mut client = primary.client();
-    must(&mut client, "SET kept 1").assert_no_error();
+    must_run(&mut client, "SET kept 1");
     assert_eq!(client.call(&["WAIT", "1", "0"]).int(), 1);
     wait_archived(&mut replica.client());
 
     line.hold();
-    must(&mut client, "SET discarded 1").assert_no_error();
+    must_run(&mut client, "SET discarded 1");
     let between_ms = wait_applied(&mut second.client());
     assert_eq!(
         value_at(archive, between_ms, "discarded").as_deref(),
         Some("1")
     );
     primary.kill9();
-    must(&mut replica.client(), "REPLICAOF NO ONE").assert_no_error();
-    must(&mut replica.client(), "SET later 1").assert_no_error();
+    must_run(&mut replica.client(), "REPLICAOF NO ONE");
+    must_run(&mut replica.client(), "SET later 1");
     archiver.wait_said("The failover has discarded");
     follower.wait_said("it has writes that a failover has discarded");
     let last_ms = wait_applied(&mut second.client());
@@ -553,6 +552,6 @@ fn writes_that_a_failover_has_discarded_are_only_in_earlier_instants() {
     follow(&primary, &replica);
     eagledb_tests::replicas::wait_online(&replica);
     wait_archived(&mut primary.client());
-    must(&mut replica.client(), "FAILOVER").assert_no_error();
+    must_run(&mut replica.client(), "FAILOVER");
     archiver.wait_said(&format!("{} continues track 1.", primary.address()));
 }

@@ -9,7 +9,7 @@ use eagledb_tests::archives::{
 };
 use eagledb_tests::clock::Clock;
 use eagledb_tests::replicas::{LONG, follow, wait_linked};
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Launch, Server, wait_for, wait_until};
 use tempfile::TempDir;
 
@@ -27,7 +27,7 @@ impl Listed {
     /// Writes a new key, and waits for an instant that has it, by the server's clock.
     fn add(&mut self, server: &Server) {
         let mut client = server.client();
-        must(&mut client, &format!("SET key-{} 1", self.0.len())).assert_no_error();
+        must_run(&mut client, &format!("SET key-{} 1", self.0.len()));
         let now_ms = || {
             server
                 .client()
@@ -61,8 +61,8 @@ fn clones_old_copies_and_lost_segments_begin_timelines_and_change_no_instant() {
     follow(&clone, &first);
     let archiver = start_archiver(&first, archive, &QUICK);
     listed.add(&first);
-    must(&mut first.client(), "SAVE").assert_no_error();
-    must(&mut clone.client(), "REPLICAOF NO ONE").assert_no_error();
+    must_run(&mut first.client(), "SAVE");
+    must_run(&mut clone.client(), "REPLICAOF NO ONE");
     listed.add(&first);
     stop(archiver);
 
@@ -79,7 +79,7 @@ fn clones_old_copies_and_lost_segments_begin_timelines_and_change_no_instant() {
 
     // The archive itself is put back.
     let kept = files(folder.path());
-    must(&mut copy.client(), "SET in-the-lost-part 1").assert_no_error();
+    must_run(&mut copy.client(), "SET in-the-lost-part 1");
     wait_archived(&mut copy.client());
     stop(archiver);
     for path in files(folder.path())
@@ -107,7 +107,7 @@ fn a_replica_tells_that_the_archive_was_put_back_while_its_primary_restarted() {
     follow(&replica, &primary);
     let archiver = start_archiver(&primary, archive, &QUICK);
     let kept = files(folder.path());
-    must(&mut primary.client(), "SET in-the-lost-part 1").assert_no_error();
+    must_run(&mut primary.client(), "SET in-the-lost-part 1");
     wait_archived(&mut replica.client());
     wait_archived(&mut replica.client());
     stop(archiver);
@@ -145,7 +145,7 @@ fn steps_of_the_clock_change_no_instant_and_a_promotion_has_all_writes() {
 
     clock.set_ahead(0);
     archiver.wait_said("Timeline 2 can be restored");
-    must(&mut source.client(), "SET after-the-step 1").assert_no_error();
+    must_run(&mut source.client(), "SET after-the-step 1");
     after.add(&source);
     follower.wait_said("because a new timeline has begun");
     before.check(archive, &["--timeline", "1"]);
@@ -154,7 +154,7 @@ fn steps_of_the_clock_change_no_instant_and_a_promotion_has_all_writes() {
     assert!(said.contains("timelines 1 and 2 have that time"), "{said}");
 
     clock.set_ahead(-4);
-    must(&mut source.client(), "SET behind-later-marks 1").assert_no_error();
+    must_run(&mut source.client(), "SET behind-later-marks 1");
     let said = promote(&second, archive, &["--from", &source.address()]).success();
     assert!(said.contains("with all writes"), "{said}");
     assert_same(&facts([source.client()]), &facts([second.client()]));
@@ -182,14 +182,14 @@ fn an_idle_archive_leaves_out_segments_and_a_restore_waits_for_its_time() {
     let (source, archive) = (server().start(), text(folder.path()));
     let _archiver = start_archiver(&source, archive, &QUICK[..2]);
     let mut client = source.client();
-    must(&mut client, "SET key 1").assert_no_error();
+    must_run(&mut client, "SET key 1");
     wait_until("marks that are known but not stored", LONG, || {
         let now_ms = now_ms() as usize;
         let [lag_ms, latest_ms] = ["archive_lag_ms", "archive_latest_instant_ms"]
             .map(|name| client.info_number("archive", name).unwrap());
         latest_ms > 0 && now_ms - lag_ms > latest_ms + 400
     });
-    must(&mut client, "SET key 2").assert_no_error();
+    must_run(&mut client, "SET key 2");
     let written_ms = now_ms();
     wait_until("the next instant", LONG, || now_ms() > written_ms + 100);
     let target = Launch::eagledb().start();

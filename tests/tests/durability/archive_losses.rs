@@ -11,7 +11,7 @@ use eagledb_tests::archives::{
 use eagledb_tests::disk::Disk;
 use eagledb_tests::monitoring::{Watched, document};
 use eagledb_tests::replicas::LONG;
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Launch, Server, binary, tool, wait_until};
 use tempfile::TempDir;
 
@@ -33,9 +33,9 @@ fn lost_objects_show_in_the_health_until_a_new_snapshot_has_replaced_them() {
     let (folder, watched) = (TempDir::new().unwrap(), Watched::start(Launch::eagledb()));
     let (source, path) = (&watched.server, folder.path().join("archive"));
     let (archive, mut client) = (text(&path), source.client());
-    must(&mut client, "SET key 1").assert_no_error();
+    must_run(&mut client, "SET key 1");
     let mut archiver = start_archiver(source, archive, &QUICK);
-    must(&mut client, "ACL SETUSER default -sync").assert_no_error();
+    must_run(&mut client, "ACL SETUSER default -sync");
     fs::remove_file(&files(&path.join("snapshots"))[0]).unwrap();
     watched.wait_finding("archive_damaged", "critical", true);
     watched.wait_finding("archive_snapshot_failed", "warning", true);
@@ -44,7 +44,7 @@ fn lost_objects_show_in_the_health_until_a_new_snapshot_has_replaced_them() {
         said.contains("is missing") && !said.contains("Restorable"),
         "{said}"
     );
-    must(&mut client, "ACL SETUSER default +sync").assert_no_error();
+    must_run(&mut client, "ACL SETUSER default +sync");
     archiver.wait_said("has a new snapshot");
     watched.wait_well();
     assert_restores(source, archive, "latest");
@@ -66,7 +66,7 @@ fn restores_and_standbys_go_around_lost_objects() {
     let mut client = source.client();
     let archiver = start_archiver(&source, archive, &QUICK);
     let standbys = [(); 3].map(|()| standby().start());
-    must(&mut client, "INCR count").assert_no_error();
+    must_run(&mut client, "INCR count");
     let followers = standbys
         .each_ref()
         .map(|it| start_follower(it, archive, &[]));
@@ -74,7 +74,7 @@ fn restores_and_standbys_go_around_lost_objects() {
         wait_applied(&mut standby.client());
         stop(follower);
     }
-    must(&mut client, "INCR count").assert_no_error();
+    must_run(&mut client, "INCR count");
     wait_archived(&mut client);
     stop(archiver);
     let between = files(&log).pop().unwrap();
@@ -118,7 +118,7 @@ fn restores_and_standbys_go_around_lost_objects() {
         .each_ref()
         .map(|it| must(&mut it.client(), "GET count").text());
     assert_eq!(counts, ["2", "2", "1"]);
-    must(&mut standbys[2].client(), "INCR count").assert_no_error();
+    must_run(&mut standbys[2].client(), "INCR count");
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn retention_frees_a_full_disk_and_does_not_alarm_verify() {
     stop(archiver);
     fs::write(disk.path("filler"), vec![1; 4 << 20]).unwrap_err();
     let archiver = start_archiver(&source, archive, &[&often[..], &["--keep", "1ms"]].concat());
-    must(&mut source.client(), "SET key 1").assert_no_error();
+    must_run(&mut source.client(), "SET key 1");
     wait_archived(&mut source.client());
     fs::remove_file(disk.path("filler")).unwrap();
     wait_archived(&mut source.client());

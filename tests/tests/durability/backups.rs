@@ -7,7 +7,7 @@ use std::path::Path;
 use eagledb_tests::admin::{self, Running};
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::replicas::{LONG, digest, fill, follow};
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::tool::{self, Finished};
 use eagledb_tests::{Cluster, Launch, Server, binary, preset, wait_until};
 use rustix::process::Signal;
@@ -454,7 +454,7 @@ fn compaction_rules_work_in_a_namespace_and_their_loss_in_a_cluster_is_told() {
         .option("ts-compaction-policy", "sum:10m:0")
         .start();
     for line in ["TS.ADD raw 1 5", "TS.ADD {tagged} 1 5", "SAVE"] {
-        must(&mut old.client(), line).assert_no_error();
+        must_run(&mut old.client(), line);
     }
     let file = old.dir().join("dump.rdb");
     let node = Launch::eagledb()
@@ -466,7 +466,7 @@ fn compaction_rules_work_in_a_namespace_and_their_loss_in_a_cluster_is_told() {
         "{said}"
     );
     let mut client = node.client();
-    must(&mut client, "ACL SETUSER shop on >secret ~* +@all").assert_no_error();
+    must_run(&mut client, "ACL SETUSER shop on >secret ~* +@all");
     let said = run(
         "restore",
         &node,
@@ -475,8 +475,8 @@ fn compaction_rules_work_in_a_namespace_and_their_loss_in_a_cluster_is_told() {
     )
     .success();
     assert!(!said.contains("rules"), "{said}");
-    must(&mut client, "AUTH shop secret").assert_no_error();
-    must(&mut client, "TS.MADD raw 2 6 raw 11 0").assert_no_error();
+    must_run(&mut client, "AUTH shop secret");
+    must_run(&mut client, "TS.MADD raw 2 6 raw 11 0");
     assert_eq!(
         must(&mut client, "TS.GET raw_SUM_10").items()[1].text(),
         "11"

@@ -9,7 +9,7 @@ use eagledb_tests::Certificates;
 use eagledb_tests::admin::{self, Running};
 use eagledb_tests::archives::{QUICK, assert_same, facts, stop, text, wait_archived};
 use eagledb_tests::buckets::{Request, answer, listen, response, s3_error};
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::must_run;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
@@ -173,7 +173,7 @@ fn a_backup_outlasts_requests_that_stall_or_time_out() {
     }));
     let (source, mut value) = (server(), vec![0u8; 1 << 20]);
     SmallRng::seed_from_u64(1).fill(&mut value[..]);
-    must(&mut source.client(), "CONFIG SET rdbcompression no").assert_no_error();
+    must_run(&mut source.client(), "CONFIG SET rdbcompression no");
     for key in 0..17 {
         source
             .client()
@@ -204,7 +204,7 @@ fn an_archiver_repeats_an_unanswered_segment_and_takes_new_keys() {
     archiver.wait_said("The archive begins at");
 
     *valid.lock().unwrap() = "Credential=second/";
-    must(&mut source.client(), "SET key 1").assert_no_error();
+    must_run(&mut source.client(), "SET key 1");
     archiver.wait_said("the archive waits");
     home.set_key("second");
     wait_archived(&mut source.client());

@@ -8,7 +8,7 @@ use eagledb_tests::admin::{self, Running};
 use eagledb_tests::archives::{assert_same, facts, standby, text, wait_applied, wait_archived};
 use eagledb_tests::buckets::{Bucket, KEY_ID, Request, SECRET, answer, listen, response, s3_error};
 use eagledb_tests::replicas::{LONG, fill};
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::tool::Finished;
 use eagledb_tests::{Certificates, Launch, Server, wait_until};
 use openssl::ssl::{SslAcceptor, SslFiletype, SslMethod};
@@ -250,12 +250,12 @@ fn an_archive_outlasts_an_outage_and_lost_replies(bucket: &Bucket) {
     });
     let mut client = source.client();
     for _ in 0..3 {
-        must(&mut client, "INCR count").assert_no_error();
+        must_run(&mut client, "INCR count");
         wait_archived(&mut client);
     }
     bucket.misbehave(|_, _| Some(s3_error(403, "AccountProblem")));
     archiver.wait_said("the archive waits");
-    must(&mut client, "INCR count").assert_no_error();
+    must_run(&mut client, "INCR count");
     bucket.behave();
     archiver.wait_said("The store works again");
     wait_applied(&mut second.client());

@@ -4,7 +4,7 @@
 use eagledb_tests::admin;
 use eagledb_tests::replicas::{LONG, fill, follow, generate, number};
 use eagledb_tests::routed::key_slot;
-use eagledb_tests::sketches::{self, must, numbers};
+use eagledb_tests::sketches::{self, must_run, numbers};
 use eagledb_tests::tool::Finished;
 use eagledb_tests::{Client, Launch, Peer, Server, preset, wait_until};
 
@@ -112,7 +112,7 @@ fn assert_each_difference_is_seen(primary: Launch, cases: &[&[Case]]) {
     assert!(said.contains(&format!("Compared {count} keys")), "{said}");
 
     let mut client = replica.client();
-    must(&mut client, "CONFIG SET replica-read-only no").assert_no_error();
+    must_run(&mut client, "CONFIG SET replica-read-only no");
     cases().for_each(|(key, (_, lines))| write(&mut client, &key, lines));
     let said = compare(&primary).failure();
     let (_, list) = said.split_once(" slots: ").expect(&said);
@@ -148,7 +148,7 @@ fn an_intact_replica_has_no_difference_after_generated_writes() {
             generate(&primary, 3 * seed + round, 1000);
             compare(&primary).success();
         }
-        must(&mut client, "FLUSHALL").assert_no_error();
+        must_run(&mut client, "FLUSHALL");
         fill(&primary);
         write(&mut client, "queue", STREAM);
         write(
@@ -165,11 +165,10 @@ fn an_intact_replica_has_no_difference_after_generated_writes() {
         }
         if primary.kind() == replica.kind() {
             sketches::fill(&mut client, "");
-            must(
+            must_run(
                 &mut client,
                 &format!("TDIGEST.QUANTILE digest {}", numbers(0..2)),
-            )
-            .assert_no_error();
+            );
         }
         let offset = number(&mut client, "master_repl_offset");
         wait_until("the replica to catch up", LONG, || {
@@ -191,7 +190,7 @@ fn a_move_by_scan_proves_each_type_of_redis() {
         write(&mut client, &format!("key{at}"), lines);
     }
     write(&mut client, "released", STREAM);
-    must(&mut client, "XNACK released g FAIL IDS 1 5-1").assert_no_error();
+    must_run(&mut client, "XNACK released g FAIL IDS 1 5-1");
     let (from, to) = (old.address(), new.address());
     let mut running = admin::Running::start(&["move", "--from", &from, "--to", &to, "--by-scan"]);
     running.answer("yes");

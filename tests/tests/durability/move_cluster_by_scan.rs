@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use eagledb_tests::admin::Running;
 use eagledb_tests::replicas::{LONG, wait_online};
 use eagledb_tests::routed::key_slot;
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Cluster, KEYS_OF_ALL, Launch, Server, preset, wait_until};
 
 const QUESTION: &str = "Have all writers stopped?";
@@ -100,7 +100,7 @@ fn a_failover_or_a_moved_slot_ends_the_move_with_that_cause() {
     wait_online(&old.nodes[2]);
     let fail_over = || {
         let mut client = old.nodes[heir].client();
-        must(&mut client, "CLUSTER FAILOVER TAKEOVER").assert_no_error();
+        must_run(&mut client, "CLUSTER FAILOVER TAKEOVER");
         wait_until("the failover", LONG, || client.info("role") == "master");
     };
     // Choose a slot that has no keys, so that moving it cannot misplace a key.
@@ -127,7 +127,7 @@ fn a_failover_or_a_moved_slot_ends_the_move_with_that_cause() {
 fn a_write_that_no_shard_reports_is_found() {
     let (old, new) = clusters();
     for node in &old.nodes {
-        must(&mut node.client(), "ACL SETUSER shop -client").assert_no_error();
+        must_run(&mut node.client(), "ACL SETUSER shop -client");
     }
     let mut running = until_asked(&old.nodes[0], &new.nodes[0], LOGIN);
     old.client().call(&["SET", "foo", "1"]).unwrap().assert_ok();
@@ -147,7 +147,7 @@ fn a_user_with_a_namespace_deletes_no_key_of_others() {
     let new = (preset::eagledb().config_file("user shop on >secret ~* &* +@all\n"))
         .option("user-namespaces", "shop")
         .start_alone();
-    must(&mut new.client(), "SET precious 1").assert_no_error();
+    must_run(&mut new.client(), "SET precious 1");
     let mut running = begin(&old, &new, "--to-user shop --to-pass secret --replace");
     running.answer_unless_ended("yes");
     let said = running.finish().text;
@@ -217,11 +217,10 @@ fn a_name_may_stand_for_all_nodes_of_a_shard() {
         primary.port(),
         must(&mut primary.client(), "CLUSTER MYID").text(),
     );
-    must(
+    must_run(
         &mut replica.client(),
         &format!("CLUSTER MEET 127.0.0.1 {port}"),
-    )
-    .assert_no_error();
+    );
     wait_until("the primary to know its replica", LONG, || {
         let _ = replica.client().call(&["CLUSTER", "REPLICATE", &id]);
         must(&mut primary.client(), "CLUSTER NODES")
@@ -229,7 +228,7 @@ fn a_name_may_stand_for_all_nodes_of_a_shard() {
             .contains("slave")
     });
     wait_online(&primary);
-    must(&mut primary.client(), "SET key value").assert_no_error();
+    must_run(&mut primary.client(), "SET key value");
     let ports = [port, replica.port()];
     let name = crate::move_by_scan::proxy(move |number| ports[number.min(1)], |_| ());
     let new = preset::eagledb().start();

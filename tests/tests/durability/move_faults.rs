@@ -10,7 +10,7 @@ use std::time::Duration;
 use eagledb_tests::admin::Running;
 use eagledb_tests::preset::{Preset, Rotation};
 use eagledb_tests::replicas::{LONG, follow};
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Client, Launch, Seeds, Server, wait_until};
 use rustix::process::Signal;
 
@@ -99,11 +99,10 @@ fn run(preset: Preset, fault: Fault, is_by_scan: bool, step: usize) {
     written.add(&mut old.client(), 300);
     heir.iter().for_each(|heir| follow(heir, &old));
     if fault == Fault::EventsOff {
-        must(
+        must_run(
             &mut old.client(),
             "ACL SETUSER default -client|tracking -config",
-        )
-        .assert_no_error();
+        );
     }
     let (from, to) = (old.address(), new.address());
     let mut line = vec!["move", "--from", &from, "--to", &to];
@@ -124,27 +123,25 @@ fn run(preset: Preset, fault: Fault, is_by_scan: bool, step: usize) {
         Fault::SourceRebooted => restart(&mut old),
         Fault::SourceFailsOver => {
             let heir = heir.as_ref().unwrap();
-            must(&mut heir.client(), "REPLICAOF NO ONE").assert_no_error();
+            must_run(&mut heir.client(), "REPLICAOF NO ONE");
             // Give the former primary a wrong password, so that it cannot replicate the writes of its successor.
-            must(&mut old.client(), "CONFIG SET masterauth wrong").assert_no_error();
-            must(
+            must_run(&mut old.client(), "CONFIG SET masterauth wrong");
+            must_run(
                 &mut old.client(),
                 &format!("REPLICAOF 127.0.0.1 {}", heir.port()),
-            )
-            .assert_no_error();
+            );
         }
         Fault::TargetKilled | Fault::TargetRebooted => restart(&mut new),
         Fault::TargetFull => drop(must(&mut target, "CONFIG SET maxmemory 1mb")),
         Fault::TargetEvicts => {
-            must(
+            must_run(
                 &mut target,
                 "CONFIG SET maxmemory 1mb maxmemory-policy allkeys-random",
-            )
-            .assert_no_error();
+            );
         }
         Fault::TargetDamaged => {
-            must(&mut target, "CONFIG SET replica-read-only no").assert_no_error();
-            must(&mut target, "SETRANGE key:7 2000 x").assert_no_error();
+            must_run(&mut target, "CONFIG SET replica-read-only no");
+            must_run(&mut target, "SETRANGE key:7 2000 x");
         }
     }
     if fault != Fault::EventsOff {

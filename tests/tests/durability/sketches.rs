@@ -2,7 +2,7 @@
 
 use eagledb_tests::replicas::{LONG, assert_same, follow, number, wait_online};
 use eagledb_tests::server::check_pool;
-use eagledb_tests::sketches::{change, digests, fill, must, numbers};
+use eagledb_tests::sketches::{change, digests, fill, must, must_run, numbers};
 use eagledb_tests::{Launch, Reply, Server, admin, preset, skip, wait_until};
 
 fn start(launch: Launch) -> Server {
@@ -14,7 +14,7 @@ fn acknowledged_changes_survive_kill_9_and_none_is_half_done() {
     let mut server = Launch::eagledb().start();
     let pool = server.pool_path().expect("a pool");
     fill(&mut server.client(), "");
-    must(&mut server.client(), "CMS.INITBYDIM flying 50000 4").assert_no_error();
+    must_run(&mut server.client(), "CMS.INITBYDIM flying 50000 4");
     let items = numbers(0..200);
     let mut increments = vec!["CMS.INCRBY", "flying"];
     increments.extend(items.split(' ').flat_map(|item| [item, "1"]));
@@ -24,8 +24,8 @@ fn acknowledged_changes_survive_kill_9_and_none_is_half_done() {
         change(&mut client, "", round);
         let due = digests(&mut client, "");
         // A copy is on its way through the trash, and changes of many words are in flight.
-        must(&mut client, "COPY bloom copy").assert_no_error();
-        must(&mut client, "DEL copy").assert_no_error();
+        must_run(&mut client, "COPY bloom copy");
+        must_run(&mut client, "DEL copy");
         for _ in 0..20 {
             client.send(&increments).expect("sent");
         }
@@ -82,7 +82,7 @@ fn files_and_backups_have_the_values() {
         "DEBUG LOADAOF",
         "DEBUG RELOAD",
     ] {
-        must(&mut client, way).assert_no_error();
+        must_run(&mut client, way);
         wait_until("the rewrite", LONG, || {
             client.info("aof_rewrite_in_progress") == "0"
                 && client.info("aof_rewrite_scheduled") == "0"
@@ -93,7 +93,7 @@ fn files_and_backups_have_the_values() {
             "{way}"
         );
     }
-    must(&mut other.client(), "FLUSHALL").assert_no_error();
+    must_run(&mut other.client(), "FLUSHALL");
     admin::run(&["restore", "--port", &other.port().to_string(), &backup]).success();
     assert_eq!(digests(&mut other.client(), "redis:"), due[1]);
 }
@@ -115,7 +115,7 @@ fn a_replica_of_either_dialect_has_equal_values() {
             &crowd[0],
             &crowd[1],
         ] {
-            must(&mut client, line).assert_no_error();
+            must_run(&mut client, line);
         }
         fill(&mut client, "");
         follow(&replica, &primary);
@@ -125,7 +125,7 @@ fn a_replica_of_either_dialect_has_equal_values() {
             &crowd[0],
             &crowd[1],
         ] {
-            must(&mut client, line).assert_no_error();
+            must_run(&mut client, line);
         }
         change(&mut client, "", 1);
         fill(&mut client, "later:");
@@ -146,7 +146,7 @@ fn a_replica_with_other_directives_creates_the_same_filters() {
         } else {
             &replica
         };
-        must(&mut configured.client(), SETTINGS).assert_no_error();
+        must_run(&mut configured.client(), SETTINGS);
         let (mut client, items) = (primary.client(), numbers(0..150));
         for line in [
             &format!("BF.MADD a {items}"),
@@ -180,13 +180,13 @@ fn a_replica_with_other_directives_creates_the_same_filters() {
 fn a_server_without_the_module_is_no_full_copy_and_gets_no_handover() {
     let (primary, redis) = (start(preset::eagledb()), Launch::redis().start());
     let mut client = primary.client();
-    must(&mut client, "BF.ADD k a").assert_no_error();
+    must_run(&mut client, "BF.ADD k a");
     let ends = ["--from", &primary.address(), "--to", &redis.address()];
     let said = admin::run(&[&["move", "--yes"], &ends[..]].concat()).failure();
     assert!(said.contains("BF.ADD"), "{said}");
     follow(&redis, &primary);
     wait_online(&primary);
-    must(&mut client, "TOPK.RESERVE top 3").assert_no_error();
+    must_run(&mut client, "TOPK.RESERVE top 3");
     wait_until("the report", LONG, || {
         let report = must(&mut client, "INFO replication").text();
         report.contains("copy=incomplete,keys_left_out=1,writes_left_out=1,lacks=Bloom")
@@ -203,13 +203,12 @@ fn values_on_the_disk_are_read_and_changed() {
         return skip("the pool is not on a disk");
     }
     let items = numbers(0..300);
-    must(
+    must_run(
         &mut client,
         &format!("BF.INSERT k CAPACITY 500000 ITEMS {items}"),
-    )
-    .assert_no_error();
+    );
     for key in 0..30 {
-        must(&mut client, &format!("COPY k {key}")).assert_no_error();
+        must_run(&mut client, &format!("COPY k {key}"));
     }
     wait_until("most pages to be cold", LONG, || {
         number(&mut client, "pool_cold_bytes") > 8 << 20
@@ -226,25 +225,22 @@ fn filters_are_evicted_or_refused_at_maxmemory() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
     let limit = number(&mut client, "used_memory") + (2 << 20);
-    must(
+    must_run(
         &mut client,
         &format!("CONFIG SET maxmemory {limit} maxmemory-policy allkeys-lru"),
-    )
-    .assert_no_error();
+    );
     for key in 0..100 {
-        must(
+        must_run(
             &mut client,
             &format!("BF.INSERT {key} CAPACITY 40000 ITEMS a b c d"),
-        )
-        .assert_no_error();
+        );
     }
     assert!(number(&mut client, "evicted_keys") > 30);
-    must(&mut client, "CF.ADD k a").assert_no_error();
-    must(
+    must_run(&mut client, "CF.ADD k a");
+    must_run(
         &mut client,
         "CONFIG SET maxmemory-policy noeviction maxmemory 1",
-    )
-    .assert_no_error();
+    );
     assert!(
         client
             .call(&["CF.ADD", "k", "b"])

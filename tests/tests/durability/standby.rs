@@ -6,7 +6,7 @@ use eagledb_tests::archives::{
 };
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::replicas::{LONG, fill};
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Launch, preset, wait_until};
 use rustix::process::Signal;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -16,7 +16,7 @@ use tempfile::TempDir;
 fn a_standby_refuses_every_way_to_write() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
-    must(&mut client, "SET key 1").assert_no_error();
+    must_run(&mut client, "SET key 1");
     let mut blocked = server.client();
     blocked.send(&["BLPOP", "queue", "0"]).unwrap();
     blocked.flush().unwrap();
@@ -38,7 +38,7 @@ fn a_standby_refuses_every_way_to_write() {
             .contains("standby-mode is off")
     );
 
-    must(&mut client, "CONFIG SET standby-mode yes").assert_no_error();
+    must_run(&mut client, "CONFIG SET standby-mode yes");
     assert!(blocked.receive().unwrap().error().is_some());
     let script = "return redis.call('SET', 'key', 2)";
     let replies = client.pipeline(&[
@@ -69,7 +69,7 @@ fn a_standby_refuses_every_way_to_write() {
     }
     assert_eq!(must(&mut client, "GET key").text(), "2");
     assert_eq!(must(&mut client, "GET position").text(), "1");
-    must(&mut client, "ARCHIVE REPORT reloading 1").assert_no_error();
+    must_run(&mut client, "ARCHIVE REPORT reloading 1");
     assert!(
         client
             .call(&["GET", "key"])
@@ -88,14 +88,14 @@ fn maxmemory_applies_to_a_standby_only_after_its_promotion() {
     for key in 0..20 {
         client.call(&["SET", &key.to_string(), &value]).assert_ok();
     }
-    must(&mut client, "HSET doc t word").assert_no_error();
-    must(&mut client, "FT.CREATE early SCHEMA t TEXT").assert_no_error();
+    must_run(&mut client, "HSET doc t word");
+    must_run(&mut client, "FT.CREATE early SCHEMA t TEXT");
     let _archiver = start_archiver(&server, archive, &[]);
     let second = standby().option("maxmemory", "1mb").start();
     let mut follower = start_follower(&second, archive, &[]);
     follower.wait_said("The standby has");
     let mut copy = second.client();
-    must(&mut client, "FT.CREATE late SCHEMA t TEXT").assert_no_error();
+    must_run(&mut client, "FT.CREATE late SCHEMA t TEXT");
     wait_applied(&mut copy);
 
     let search = "FT.SEARCH late word";
@@ -138,12 +138,12 @@ fn a_delayed_standby_keeps_expired_keys_for_their_later_writes_and_stops_before_
     let (server, archive) = (Launch::eagledb().start(), text(folder.path()));
     let _archiver = start_archiver(&server, archive, &[]);
     let mut client = server.client();
-    must(&mut client, "SET lease 1 PX 6000").assert_no_error();
+    must_run(&mut client, "SET lease 1 PX 6000");
     let leased_ms = wait_archived(&mut client);
     assert_eq!(must(&mut client, "PERSIST lease").int(), 1);
-    must(&mut client, "INCR lease").assert_no_error();
+    must_run(&mut client, "INCR lease");
     let good_ms = wait_archived(&mut client);
-    must(&mut client, "FLUSHALL").assert_no_error();
+    must_run(&mut client, "FLUSHALL");
     wait_archived(&mut client);
 
     // The standby is loaded as of a time when the key had a lease, which has ended by now.
@@ -215,7 +215,7 @@ fn nothing_is_applied_twice_amid_kills_and_the_sites_swap_without_loss() {
     let rewritten = std::fs::read_to_string(east.config_path()).unwrap();
     assert!(rewritten.contains("standby-mode yes"), "{rewritten}");
 
-    must(&mut west.client(), "SET written-in-the-west 1").assert_no_error();
+    must_run(&mut west.client(), "SET written-in-the-west 1");
     let _archiver = start_archiver(&west, text(&second), &[]);
     let said = start_follower(&east, text(&second), &[]).finish().failure();
     assert!(said.contains("has keys of its own"), "{said}");
@@ -235,11 +235,11 @@ fn a_temporary_index_lasts_on_a_standby_as_long_as_on_its_source() {
     let mut follower = start_follower(&second, archive, &[]);
     follower.wait_said("The standby has");
     let (mut client, mut copy) = (server.client(), second.client());
-    must(&mut client, "HSET doc t word").assert_no_error();
-    must(&mut client, "FT.CREATE i TEMPORARY 5 SCHEMA t TEXT").assert_no_error();
+    must_run(&mut client, "HSET doc t word");
+    must_run(&mut client, "FT.CREATE i TEMPORARY 5 SCHEMA t TEXT");
     let mut arrived_ms = None;
     wait_until("the standby's index to be idle for long", LONG, || {
-        must(&mut client, "FT.SEARCH i word").assert_no_error();
+        must_run(&mut client, "FT.SEARCH i word");
         if arrived_ms.is_none() && !must(&mut copy, "FT._LIST").items().is_empty() {
             arrived_ms = Some(now_ms());
         }

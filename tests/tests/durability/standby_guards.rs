@@ -7,7 +7,7 @@ use eagledb_tests::archives::{
 };
 use eagledb_tests::monitoring::Watched;
 use eagledb_tests::replicas::LONG;
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Launch, Server, wait_until};
 use tempfile::TempDir;
 
@@ -33,7 +33,7 @@ fn a_standby_stops_where_its_source_comes_back_empty_and_where_new_data_do_not_f
         Launch::eagledb().option("pool-path", "").start(),
         text(folder.path()),
     );
-    must(&mut source.client(), "SET precious 1").assert_no_error();
+    must_run(&mut source.client(), "SET precious 1");
     let _archiver = start_archiver(&source, archive, &QUICK);
     let (watched, other) = (
         Watched::start(standby().option("proto-max-bulk-len", "1mb")),
@@ -68,7 +68,7 @@ fn a_standby_stops_where_its_source_comes_back_empty_and_where_new_data_do_not_f
     accept(second, archive);
     follower.wait_said("more than proto-max-bulk-len");
     assert!(has(second, "precious"));
-    must(&mut second.client(), "CONFIG SET proto-max-bulk-len 2mb").assert_no_error();
+    must_run(&mut second.client(), "CONFIG SET proto-max-bulk-len 2mb");
     wait_applied(&mut second.client());
     watched.wait_well();
     assert_same(&facts([source.client()]), &facts([second.client()]));
@@ -82,11 +82,11 @@ fn a_standby_keeps_writes_that_both_the_archive_and_its_source_have_lost() {
         .option("archive-mode", "yes");
     let (mut source, archive) = (launch.start(), text(folder.path()));
     stop(start_archiver(&source, archive, &QUICK));
-    must(&mut source.client(), "SAVE").assert_no_error();
+    must_run(&mut source.client(), "SAVE");
     let kept = files(folder.path());
     let (archiver, second) = (start_archiver(&source, archive, &QUICK), standby().start());
     let follower = start_follower(&second, archive, &[]);
-    must(&mut source.client(), "SET precious 1").assert_no_error();
+    must_run(&mut source.client(), "SET precious 1");
     wait_applied(&mut second.client());
     stop(follower);
     stop(archiver);
@@ -118,7 +118,7 @@ fn a_library_that_the_standby_cannot_load_is_not_skipped_and_costs_no_data() {
         redis.register_function(redis.REDIS_VERSION == '7.0.15' and 'picky' or '', function() return 1 end)";
     let folder = TempDir::new().unwrap();
     let (source, archive) = (Launch::eagledb().start(), text(folder.path()));
-    must(&mut source.client(), "SET precious 1").assert_no_error();
+    must_run(&mut source.client(), "SET precious 1");
     let _archiver = start_archiver(&source, archive, &QUICK);
     let second = standby().option("dialect", "redis-8.0").start();
     let mut follower = start_follower(&second, archive, &[]);
@@ -142,26 +142,26 @@ fn a_follower_from_before_two_swaps_brings_no_old_data_back() {
     let folders = [(); 2].map(|()| TempDir::new().unwrap());
     let [of_east, of_west] = folders.each_ref().map(|folder| text(folder.path()));
     let (east, west) = (Launch::eagledb().start(), standby().start());
-    must(&mut east.client(), "SET old 1").assert_no_error();
+    must_run(&mut east.client(), "SET old 1");
     let archiver = start_archiver(&east, of_east, &QUICK);
     wait_archived(&mut east.client());
     stop(archiver);
     promote(&west, of_east, &[]).success();
-    must(&mut east.client(), "CONFIG SET standby-mode yes").assert_no_error();
-    must(&mut west.client(), "SET new 1").assert_no_error();
+    must_run(&mut east.client(), "CONFIG SET standby-mode yes");
+    must_run(&mut west.client(), "SET new 1");
     let _archiver = start_archiver(&west, of_west, &QUICK);
     let _follower = start_follower(&east, of_west, &["--replace"]);
     wait_applied(&mut east.client());
 
     // The swap back begins with this, and a service manager starts the first follower again.
-    must(&mut west.client(), "CONFIG SET standby-mode yes").assert_no_error();
+    must_run(&mut west.client(), "CONFIG SET standby-mode yes");
     let mut first = start_follower(&west, of_east, &["--replace"]);
     first.wait_said("has no later instant yet");
     let _archiver = start_archiver(&east, of_east, &QUICK);
     first.wait_said("is a standby itself");
     promote(&east, of_west, &["--from", &west.address()]).success();
     assert!(has(&east, "new"));
-    must(&mut east.client(), "SET newest 1").assert_no_error();
+    must_run(&mut east.client(), "SET newest 1");
     wait_applied(&mut west.client());
     assert_same(&facts([east.client()]), &facts([west.client()]));
 }
@@ -181,7 +181,7 @@ fn writes_made_without_standby_mode_are_noticed_and_replaced() {
             second.kill9();
             second.set_option("standby-mode", "no");
             second.start();
-            must(&mut second.client(), "SET stray 1").assert_no_error();
+            must_run(&mut second.client(), "SET stray 1");
             second.kill9();
             second.set_option("standby-mode", "yes");
             second.start();
@@ -191,7 +191,7 @@ fn writes_made_without_standby_mode_are_noticed_and_replaced() {
                 "SET stray 1",
                 "CONFIG SET standby-mode yes",
             ] {
-                must(&mut second.client(), line).assert_no_error();
+                must_run(&mut second.client(), line);
             }
         }
         let said = start_follower(&second, archive, &[]).finish().failure();
@@ -203,7 +203,7 @@ fn writes_made_without_standby_mode_are_noticed_and_replaced() {
 fn a_standby_that_restarts_amid_a_load_serves_no_reads() {
     let folder = TempDir::new().unwrap();
     let (source, archive) = (Launch::eagledb().start(), text(folder.path()));
-    must(&mut source.client(), "SET key 1").assert_no_error();
+    must_run(&mut source.client(), "SET key 1");
     let _archiver = start_archiver(&source, archive, &QUICK);
     let mut second = standby().start();
     let mut follower = start_follower(&second, archive, &[]);
@@ -270,10 +270,10 @@ fn a_standby_goes_on_after_unseen_restarts_of_its_source_unless_that_has_other_d
         for _ in 0..4 {
             source.kill9();
             source.start();
-            must(&mut source.client(), "INCR starts").assert_no_error();
+            must_run(&mut source.client(), "INCR starts");
         }
     };
-    must(&mut source.client(), "SET precious 1").assert_no_error();
+    must_run(&mut source.client(), "SET precious 1");
     let (archiver, second) = (start_archiver(&source, archive, &QUICK), standby().start());
     let mut follower = start_follower(&second, archive, &[]);
     follower.wait_said("The standby has 1 key");
@@ -293,11 +293,10 @@ fn a_standby_goes_on_after_unseen_restarts_of_its_source_unless_that_has_other_d
     source.kill9();
     std::fs::remove_file(pool).unwrap();
     source.start();
-    must(
+    must_run(
         &mut source.client(),
         &format!("SET other {}", "x".repeat(50_000)),
-    )
-    .assert_no_error();
+    );
     restart_often(&mut source);
     let _archiver = start_archiver(&source, archive, &QUICK);
     follower.wait_said("has STOPPED");

@@ -2,7 +2,7 @@
 
 use eagledb_tests::replicas::{LONG, assert_same, follow};
 use eagledb_tests::server::check_pool;
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Client, Launch, wait_until};
 use std::ops::Range;
 
@@ -25,7 +25,7 @@ fn samples_rules_and_labels_survive_kill_9() {
         .option("ts-compaction-policy", "sum:7m:0")
         .start();
     let pool = server.pool_path().expect("a pool");
-    must(&mut server.client(), "TS.ADD k 0 0 LABELS a b").assert_no_error();
+    must_run(&mut server.client(), "TS.ADD k 0 0 LABELS a b");
     let mut count = 1;
     for _ in 0..3 {
         let mut client = server.client();
@@ -57,12 +57,12 @@ fn replicas_and_files_need_neither_the_clock_nor_the_defaults() {
         Launch::eagledb().option("dialect", "valkey-9.1").start(),
     );
     let mut client = primary.client();
-    must(
+    must_run(
         &mut client,
         "CONFIG SET ts-compaction-policy sum:7m:0;twa:9m:1s ts-duplicate-policy max ts-chunk-size-bytes 128",
-    ).assert_no_error();
-    must(&mut client, "TS.ADD k 0 0 LABELS a b").assert_no_error();
-    must(&mut client, &samples(1..8000)).assert_no_error();
+    );
+    must_run(&mut client, "TS.ADD k 0 0 LABELS a b");
+    must_run(&mut client, &samples(1..8000));
     assert_eq!(
         must(&mut replica.client(), "TS.QUERYINDEX a=b")
             .items()
@@ -99,7 +99,7 @@ fn replicas_and_files_need_neither_the_clock_nor_the_defaults() {
         "DEBUG LOADAOF",
         "DEBUG RELOAD",
     ] {
-        must(&mut client, way).assert_no_error();
+        must_run(&mut client, way);
         wait_until("the rewrite", LONG, || {
             client.info("aof_rewrite_in_progress") == "0"
                 && client.info("aof_rewrite_scheduled") == "0"
@@ -115,8 +115,8 @@ fn a_full_pool_refuses_samples_together_with_their_buckets() {
         .option("ts-compaction-policy", "sum:7m:0")
         .start();
     let mut client = server.client();
-    must(&mut client, "TS.ADD k 0 0").assert_no_error();
-    must(&mut client, &samples(1..10_000)).assert_no_error();
+    must_run(&mut client, "TS.ADD k 0 0");
+    must_run(&mut client, &samples(1..10_000));
     (0..).find(|copy: &u32| {
         client
             .call(&["COPY", "k", &copy.to_string()])
@@ -142,8 +142,8 @@ fn a_full_pool_refuses_samples_together_with_their_buckets() {
 fn a_series_is_written_in_the_oldest_version_that_holds_it() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
-    must(&mut client, "TS.CREATE sums").assert_no_error();
-    must(&mut client, "TS.CREATE counts").assert_no_error();
+    must_run(&mut client, "TS.CREATE sums");
+    must_run(&mut client, "TS.CREATE counts");
     for (line, version) in [
         ("TS.CREATE k", 7),
         ("TS.CREATERULE k sums AGGREGATION sum 10", 7),
@@ -153,7 +153,7 @@ fn a_series_is_written_in_the_oldest_version_that_holds_it() {
         ("TS.ALTER k IGNORE 1 1", 8),
         ("TS.CREATERULE k counts AGGREGATION countall 10", 9),
     ] {
-        must(&mut client, line).assert_no_error();
+        must_run(&mut client, line);
         // The version ends the module type ID.
         assert_eq!(
             must(&mut client, "DUMP k").bytes().unwrap()[9],
@@ -161,7 +161,7 @@ fn a_series_is_written_in_the_oldest_version_that_holds_it() {
             "{line}"
         );
         let before = must(&mut client, "DEBUG DIGEST");
-        must(&mut client, "DEBUG RELOAD").assert_no_error();
+        must_run(&mut client, "DEBUG RELOAD");
         assert_eq!(must(&mut client, "DEBUG DIGEST"), before, "{line}");
     }
 }

@@ -2,7 +2,7 @@
 
 use eagledb_tests::replicas::{LONG, assert_same, follow, number};
 use eagledb_tests::server::check_pool;
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::vector_sets::{addition, assert_searchable, changes, fill, graph, run};
 use eagledb_tests::{Launch, Peer, skip, wait_until};
 
@@ -12,7 +12,7 @@ fn after_kill_9_the_graph_is_that_of_the_last_whole_change() {
     let mut server = Launch::eagledb().start();
     let pool = server.pool_path().expect("a pool");
     fill(&mut server.client(), "k", 0..300);
-    must(&mut server.client(), "COPY k twin").assert_no_error();
+    must_run(&mut server.client(), "COPY k twin");
     for names in [0..100, 100..200, 200..300] {
         let mut client = server.client();
         for (count, line) in changes("k", names.clone()).enumerate() {
@@ -56,7 +56,7 @@ fn files_have_the_graph() {
         "DEBUG LOADAOF",
         "DEBUG RELOAD",
     ] {
-        must(&mut client, way).assert_no_error();
+        must_run(&mut client, way);
         wait_until("the rewrite", LONG, || {
             client.info("aof_rewrite_in_progress") == "0"
                 && client.info("aof_rewrite_scheduled") == "0"
@@ -235,7 +235,7 @@ fn a_copy_reaches_a_redis_replica() {
         "COPY k copy REPLACE",
         "COPY k copy DB 1",
     ] {
-        must(&mut client, line).assert_no_error();
+        must_run(&mut client, line);
     }
     assert_eq!(must(&mut client, "WAIT 2 60000").int(), 2);
     let reads = || {

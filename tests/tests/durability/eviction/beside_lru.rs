@@ -3,7 +3,7 @@
 
 use eagledb_tests::cache_loads::{Access, Action, Load, Lru};
 use eagledb_tests::replicas::LONG;
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Client, Launch, wait_until};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -89,11 +89,11 @@ fn holds_the_law(load: Load) {
     let server = Launch::eagledb().option("preset", "cache").start();
     let mut client = server.client();
     for db in 0..3 {
-        must(&mut client, &format!("SELECT {db}")).assert_no_error();
-        must(&mut client, "SET first 1").assert_no_error();
+        must_run(&mut client, &format!("SELECT {db}"));
+        must_run(&mut client, "SET first 1");
     }
     let limit = figure(&mut client, "memory", "used_memory") + CACHE_BYTES;
-    must(&mut client, &format!("CONFIG SET maxmemory {limit}")).assert_no_error();
+    must_run(&mut client, &format!("CONFIG SET maxmemory {limit}"));
     let mut random = StdRng::seed_from_u64(1);
     let text = String::from_iter((0..1 << 20).map(|_| random.random_range('0'..'p')));
     let mut application = Application { client, text };

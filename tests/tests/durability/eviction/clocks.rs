@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use eagledb_tests::replicas::{LONG, assert_same, digest, follow, wait_linked};
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Client, Launch, Server, wait_until};
 
 use super::{each, shrink};
@@ -78,7 +78,7 @@ fn a_stale_or_damaged_file_is_harmless() {
     server.stop();
     let saved = fs::read(file(&server)).unwrap();
     server.start();
-    must(&mut server.client(), "FLUSHALL").assert_no_error();
+    must_run(&mut server.client(), "FLUSHALL");
     each(
         &mut server.client(),
         "SADD",
@@ -109,16 +109,14 @@ fn a_stale_or_damaged_file_is_harmless() {
 fn a_promoted_replica_keeps_the_popular_keys() {
     let pairs = POLICIES.map(|policy| {
         let (primary, replica) = (start(policy), start(policy));
-        must(
+        must_run(
             &mut primary.client(),
             "ACL SETUSER copier on >word +psync +replconf +ping",
-        )
-        .assert_no_error();
-        must(
+        );
+        must_run(
             &mut replica.client(),
             "CONFIG SET masteruser copier masterauth word",
-        )
-        .assert_no_error();
+        );
         follow(&replica, &primary);
         wait_linked(&replica);
         fill(&mut primary.client());
@@ -142,7 +140,7 @@ fn a_promoted_replica_keeps_the_popular_keys() {
         wait_until("the replica to have the clocks", LONG, || {
             clocks(&replica) == wanted
         });
-        must(&mut replica.client(), "REPLICAOF NO ONE").assert_no_error();
+        must_run(&mut replica.client(), "REPLICAOF NO ONE");
         assert_keeps_hot_keys(&replica, policy);
     }
 }
@@ -161,10 +159,10 @@ fn clocks_are_told_only_to_a_possible_replica() {
     }
     client.call(&["REPLCONF", "clocks", "-1"]).expect_error();
     for line in ["MULTI", "SET k v", "REPLCONF clocks 0"] {
-        must(client, line).assert_no_error();
+        must_run(client, line);
     }
     client.call(&["EXEC"]).items()[1].expect_error();
-    must(client, "ACL SETUSER default -psync").assert_no_error();
+    must_run(client, "ACL SETUSER default -psync");
     assert!(
         client
             .call(&["REPLCONF", "clocks", "0"])

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::ops::Range;
 
 use eagledb_tests::replicas::LONG;
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Client, Launch, Server, wait_until};
 
 use super::{each, figure};
@@ -118,10 +118,10 @@ fn written_keys_outlast_those_from_another_policy() {
     for policy in ["allkeys-lfu", "allkeys-lru"] {
         let (_server, mut client, value) = full();
         let client = &mut client;
-        must(client, &format!("CONFIG SET maxmemory-policy {policy}")).assert_no_error();
-        must(client, "FLUSHALL").assert_no_error();
+        must_run(client, &format!("CONFIG SET maxmemory-policy {policy}"));
+        must_run(client, "FLUSHALL");
         each(client, "SET", "old", 0..2000, &[&value]);
-        must(client, "CONFIG SET maxmemory-policy allkeys-density").assert_no_error();
+        must_run(client, "CONFIG SET maxmemory-policy allkeys-density");
         each(client, "SET", "new", 0..15, &[&value]);
         write_a_twentieth(client, &value);
         let left = each(client, "EXISTS", "new", 0..15, &[]);
@@ -132,8 +132,8 @@ fn written_keys_outlast_those_from_another_policy() {
 #[test]
 fn a_snapshot_has_the_uses_of_a_new_key() {
     let (_server, mut client, _) = full();
-    must(&mut client, "SET k v").assert_no_error();
-    must(&mut client, "DEBUG RELOAD").assert_no_error();
+    must_run(&mut client, "SET k v");
+    must_run(&mut client, "DEBUG RELOAD");
     assert!(must(&mut client, "OBJECT FREQ k").int() <= 2);
 }
 
@@ -197,7 +197,7 @@ fn large_values_go_before_older_small_ones_while_old_keys_are_read() {
         each(client, command, command, 0..3, rest);
     }
     // With the default number of samples, the scan may end before each large key has been sampled.
-    must(client, "CONFIG SET maxmemory-samples 20").assert_no_error();
+    must_run(client, "CONFIG SET maxmemory-samples 20");
     scan(client, 60..70, &value);
     assert!(each(client, "EXISTS", "small", 0..100, &[]) > 95);
     for (command, _) in kinds {
@@ -238,11 +238,11 @@ fn an_evicted_key_comes_back_with_its_uses() {
 fn uses_survive_a_snapshot_and_a_crash_without_saved_clocks() {
     let (mut server, mut client, value) = full();
     each(&mut client, "SET", "later", 0..10_000, &[&value]);
-    must(&mut client, "SET k v").assert_no_error();
+    must_run(&mut client, "SET k v");
     client.run_all(&vec![vec!["GET", "k"]; 2000]);
     let uses = must(&mut client, "OBJECT FREQ k").int();
     assert!(uses >= 31);
-    must(&mut client, "DEBUG RELOAD").assert_no_error();
+    must_run(&mut client, "DEBUG RELOAD");
     assert_eq!(must(&mut client, "OBJECT FREQ k").int(), uses);
     server.kill9();
     let _ = std::fs::remove_file(super::clocks::file(&server));
@@ -252,7 +252,7 @@ fn uses_survive_a_snapshot_and_a_crash_without_saved_clocks() {
     // After the restart, the restored keys must count as older than new keys, so most of the new keys must survive.
     each(client, "SET", "new", 0..800, &[&value]);
     assert!(each(client, "EXISTS", "new", 0..800, &[]) > 740);
-    must(client, "CONFIG SET maxmemory-policy allkeys-lfu").assert_no_error();
-    must(client, "SET lfu v").assert_no_error();
+    must_run(client, "CONFIG SET maxmemory-policy allkeys-lfu");
+    must_run(client, "SET lfu v");
     assert!(must(client, "OBJECT FREQ lfu").int() >= 4);
 }

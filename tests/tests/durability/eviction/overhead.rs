@@ -2,7 +2,7 @@
 //! databases.
 
 use eagledb_tests::replicas::LONG;
-use eagledb_tests::sketches::must;
+use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Client, Launch, Reply, Server, wait_until};
 
 use super::{each, figure};
@@ -22,7 +22,7 @@ fn with_page(policy: &str) -> (Server, Client) {
         wait_until("the other keys to age", LONG, || {
             let idle = must(&mut client, "OBJECT IDLETIME newest");
             if idle.is_nil() {
-                must(&mut client, "SET newest v").assert_no_error();
+                must_run(&mut client, "SET newest v");
             }
             matches!(idle, Reply::Int(1..))
         });
@@ -48,7 +48,7 @@ fn pipelines_of_clients_that_do_not_read_evict_few_keys() {
             let is_held = |line: &&str| line.contains("cmd=mget") && !line.contains(" omem=0 ");
             list.lines().filter(is_held).count() == readers.len()
         });
-        must(&mut client, "SET k v").assert_no_error();
+        must_run(&mut client, "SET k v");
         for reader in &mut readers {
             for _ in 0..REQUESTS {
                 assert_eq!(reader.receive().unwrap().items().len(), 4);
@@ -62,7 +62,7 @@ fn pipelines_of_clients_that_do_not_read_evict_few_keys() {
 #[test]
 fn a_client_may_send_all_requests_before_it_reads() {
     let (server, mut client) = with_page("allkeys-density");
-    must(&mut client, "CONFIG SET client-query-buffer-limit 1mb").assert_no_error();
+    must_run(&mut client, "CONFIG SET client-query-buffer-limit 1mb");
     // The replies to the GETs do not fit into the socket buffers, and neither do the SET requests that follow them.
     let (mut writer, value) = (server.client(), "v".repeat(100_000));
     let mut requests = vec![vec!["GET", "page"]; 450];
@@ -77,11 +77,11 @@ fn the_arrays_of_many_databases_displace_no_keys() {
     let mut server = launch.start();
     let client = &mut server.client();
     for db in 0..100 {
-        must(client, &format!("SELECT {db}")).assert_no_error();
-        must(client, "SET k v").assert_no_error();
+        must_run(client, &format!("SELECT {db}"));
+        must_run(client, "SET k v");
     }
     assert_eq!(figure(client, "stats", "evicted_keys"), 0);
-    must(client, "FLUSHALL").assert_no_error();
+    must_run(client, "FLUSHALL");
     server.kill9();
     server.start();
     let client = &mut server.client();
