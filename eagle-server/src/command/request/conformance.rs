@@ -51,7 +51,7 @@ fn written(write: impl FnOnce(&mut Writer)) -> Reply {
 
 fn reference() -> Option<Reference> {
     let mut server = Reference::start()?;
-    server.call(&["HELLO", "3"]);
+    server.call(&["HELLO", "3"]).assert_no_error();
     Some(server)
 }
 
