@@ -5,6 +5,7 @@
 //! The second half tests these tests: with the flushes or fences of any one site left out, or with lost log entries,
 //! they must fail.
 
+mod alone;
 mod bitmaps;
 mod lanes;
 mod steps;
@@ -14,7 +15,8 @@ use super::{
     sim::{FnMutPrefix, Image, Muted, Replay, Survivors},
 };
 use crate::sync::pin;
-use std::{collections::HashSet, process::Command, sync::atomic::Ordering};
+use alone::alone;
+use std::{collections::HashSet, sync::atomic::Ordering};
 
 const SIZE_MAX: u64 = 64 * 65536;
 const SLOTS: usize = 8;
@@ -733,29 +735,6 @@ fn the_clean_flag_is_gone_before_the_first_change() {
 #[test]
 fn every_missing_flush_or_fence_is_noticed() {
     alone("every_missing_flush_or_fence_is_noticed", look_without_each);
-}
-
-/// Runs the test `name` in a process of its own. All pools of a process share one epoch, so pins of other tests would delay the
-/// reuse of freed blocks, and some errors show only when blocks are reused.
-fn alone(name: &str, test: fn()) {
-    const ALONE: &str = "EAGLE_TEST_ALONE";
-    if std::env::var_os(ALONE).is_some() {
-        return test();
-    }
-    let output = Command::new(std::env::current_exe().unwrap())
-        .args([
-            "--exact",
-            &format!("pmem::crash_tests::{name}"),
-            "--nocapture",
-        ])
-        .env(ALONE, "1")
-        .output()
-        .unwrap();
-    print!("{}", String::from_utf8_lossy(&output.stdout));
-    eprint!("{}", String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success());
-    let has_run = String::from_utf8_lossy(&output.stdout).contains("1 passed");
-    assert!(has_run, "the test has another name now");
 }
 
 fn look_without_each() {

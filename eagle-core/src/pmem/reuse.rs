@@ -9,7 +9,7 @@
 //! left then are retired as usual.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fmt, mem, thread};
 
 use super::alloc::Block;
@@ -23,8 +23,8 @@ const LOOK_BYTES: u64 = if cfg!(test) { 1 } else { 16 << 10 };
 
 /// At first, the transaction waits for the other threads if this many bytes are not spare yet.
 const UNUSABLE_BYTES_MAX: u64 = 512 << 10;
-/// The longest wait. Another thread may stay pinned for long, and may even wait for this transaction.
-const WAIT_MAX: Duration = Duration::from_millis(50);
+/// A wait has at most this many pauses. Another thread may stay pinned for long, and may even wait for this transaction.
+const WAIT_PAUSES_MAX: u32 = 500;
 const WAIT_PAUSE: Duration = Duration::from_micros(50);
 
 pub(super) struct Reuse {
@@ -78,8 +78,10 @@ impl Reuse {
         }
         self.take_up_ended();
         if self.unusable_bytes >= self.wait_at_bytes {
-            let until = Instant::now() + WAIT_MAX;
-            while self.unusable_bytes > 0 && Instant::now() < until {
+            for _ in 0..WAIT_PAUSES_MAX {
+                if self.unusable_bytes == 0 {
+                    break;
+                }
                 thread::sleep(WAIT_PAUSE);
                 self.take_up_ended();
             }

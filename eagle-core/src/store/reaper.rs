@@ -13,7 +13,8 @@ use super::keyspace::{Keyspace, Worker};
 use super::locks::Access;
 use super::root::{self, TRASH_LISTS};
 use super::trash::{TrashKind, Trashed, follow, push};
-use super::{SLOTS, types};
+use super::view::View;
+use super::{SLOTS, Steps, types};
 use crate::pmem::Offset;
 
 /// About how many blocks one transaction of the reaper frees.
@@ -97,9 +98,19 @@ impl Keyspace {
     }
 }
 
+impl View<'_> {
+    /// Ends a command of a [series](View::begin_steps). The caller must not roll back to a savepoint inside the series afterwards, and must
+    /// not use a value that it has read since the series began: the value's block may be reused.
+    #[doc(hidden)]
+    #[inline]
+    pub fn end_step(&mut self, steps: &mut Steps) {
+        self.end_step_with(steps, free_own);
+    }
+}
+
 /// Frees a piece of the value on top of a trash list, if the change's own transaction has created that value. Returns whether it has freed
 /// anything. The work is at most that of creating the value, and a long transaction can then reuse the blocks.
-pub(super) fn free_own(change: &mut Change<'_, '_>, list: usize) -> Result<bool, StoreError> {
+fn free_own(change: &mut Change<'_, '_>, list: usize) -> Result<bool, StoreError> {
     let (writer, head_at) = (
         &mut change.writer,
         root::trash_at(change.keyspace.root(), list),

@@ -2,7 +2,11 @@
 
 use super::View;
 use crate::pmem;
-use crate::store::reaper;
+use crate::store::change::Change;
+use crate::store::error::StoreError;
+
+/// Frees a piece of a value that the view has created and put on this trash list. Returns whether it has freed anything.
+type FreeOwn = fn(&mut Change<'_, '_>, usize) -> Result<bool, StoreError>;
 
 /// The commands that one transaction or script has run in a view. The default begins with the view.
 #[doc(hidden)]
@@ -22,23 +26,21 @@ impl View<'_> {
         Steps(tx.map(|tx| tx.steps_from(base, tx.allocated_bytes())))
     }
 
-    /// Ends a command of the series. The caller must not roll back to a savepoint inside the series afterwards, and must not use a value
-    /// that it has read since the series began: the value's block may be reused.
-    #[doc(hidden)]
+    /// Does the work of [`View::end_step`].
     #[inline]
-    pub fn end_step(&mut self, steps: &mut Steps) {
+    pub(in crate::store) fn end_step_with(&mut self, steps: &mut Steps, free_own: FreeOwn) {
         if let (Some(state), Some(start)) = (&self.state, self.start) {
             let steps = steps.0.get_or_insert_with(|| state.tx.steps_from(start, 0));
             if state.tx.is_long(steps) {
-                self.end_step_of_long(steps);
+                self.end_step_of_long(steps, free_own);
             }
         }
     }
 
     #[inline(never)]
-    fn end_step_of_long(&mut self, steps: &mut pmem::Steps) {
+    fn end_step_of_long(&mut self, steps: &mut pmem::Steps, free_own: FreeOwn) {
         while let Some((list, _)) = self.trash
-            && self.change(|change| reaper::free_own(change, list)) == Ok(true)
+            && self.change(|change| free_own(change, list)) == Ok(true)
         {}
         self.settle();
         // The note has the offset of a blob, which may be reused.
