@@ -25,7 +25,7 @@ from workloads.model import WORK
 from workloads.report import medians
 
 INSTALLED, DRIVERS = WORK / "jobs", Path(__file__).resolve().parent / "workloads"
-NPM, PIP = [f"bullmq@{bullmq.VERSION}"], ["celery==5.7.0", "redis==8.1.0", "packaging"]
+NPM, PIP = [f"bullmq@{bullmq.VERSION}"], ["celery==5.7.0", "redis==8.1.0", "packaging", "django==5.2.20"]
 # The program that runs a library, and the jobs of a round.
 LIBRARIES = {
     "BullMQ": (["node", str(DRIVERS / "bullmq_jobs.cjs")], 5000),

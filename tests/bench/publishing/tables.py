@@ -171,13 +171,10 @@ class Results:
         def medians(part: str, title: str) -> list[float]:
             return list(map(median, self.columns(part, title)))
 
-        costs = self.shapes().get(SHAPES[1], {})
-        resident = [costs[name] for name in (OURS, REDIS, VALKEY) if name in costs]
         rate = fixed_rate.RATES[0]
         for headline, unit, values in (
             (f"first reply after kill -9, with {RESTART_KEYS:,} keys", "ms", medians("restart", RESTART)),
             ("slowest write during a snapshot", "ms", medians("tails", f"{JOBS['snapshot']}: worst, ms")),
-            ("memory for a key with a value of 200 bytes", "bytes", resident),
             ("CPU time for a job of BullMQ", "µs", medians("jobs", jobs.title("BullMQ"))),
             (f"CPU time for a request to a nearly idle cache ({rate:,} a second), where **EagleDB loses**", "µs",
              medians("fixed-rate", fixed_rate.title(rate, fixed_rate.PRIMARY))),

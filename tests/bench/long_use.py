@@ -1,0 +1,122 @@
+#!/usr/bin/env python3
+"""Memory for the data of applications after long use, beside Redis 8.8 and Valkey 9.1.
+
+Each server is filled with a dataset of workloads/datasets.py. Its items are replaced twice at full speed, and then at 1 % a second. That
+last phase matters: at full speed, a pool on a disk keeps no spare space. A ratio is the better peer's memory divided by EagleDB's.
+
+  whole   all memory that the server has taken since its start. For EagleDB that is the heap and the pool's cached pages, mapped or not.
+  data    for EagleDB, only the pool's pages that hold data, and the access times. This leaves out the amounts that do not grow.
+  CPU     the CPU time of the slow phase, in ms. It includes the work that the phase before has left to the compressor.
+
+The first run takes some minutes more, to install the libraries and to make the traces. It needs `fincore` of util-linux.
+"""
+
+import argparse
+import contextlib
+import re
+import shlex
+import statistics
+import subprocess
+import time
+from pathlib import Path
+
+from servers import Replies, Server, free_ports, peers
+from workloads.datasets import DATASETS, PIECES, TURNOVERS, trace
+
+PRESETS = {"no preset": [], "durable": ["--preset", "durable"], "cache": ["--preset", "cache"]}
+FAST_PIECES = (TURNOVERS - 1) * PIECES
+PIECES_A_SECOND = PIECES // 100
+SECONDS_MAX = 100
+MEASURES = ("whole", "data")
+
+
+class Subject:
+    """A server with one dataset."""
+
+    def __init__(self, stack: contextlib.ExitStack, name: str, command: list[str], pieces: list[bytes]) -> None:
+        self.pieces, self.server = pieces, Server(name.replace(" ", "-"), command, next(free_ports()), "/var/tmp")
+        stack.callback(self.server.remove)
+        self.server.start()
+        self.connection = stack.enter_context(self.server.connect())
+        self.replies = Replies(self.connection)
+        self.empty = self.present()
+
+    def send(self, number: int) -> None:
+        self.connection.sendall(self.pieces[number] + b"PING\r\n")
+
+    def present(self) -> dict[str, int]:
+        status = Path(f"/proc/{self.server.process.pid}/status").read_text()
+        heap, info = 1024 * int(re.findall(r"RssAnon:\s+(\d+)", status)[0]), self.server.info("everything")
+        if "pool_clock_bytes" not in info:
+            return dict.fromkeys(MEASURES, heap)
+        pool = Path(f"/proc/{self.server.process.pid}/cwd/eagle.pool")
+        cached = subprocess.run(["fincore", "--bytes", "--noheadings", "--output", "RES", pool], check=True, capture_output=True).stdout
+        return {"whole": heap + int(cached), "data": int(info["allocator_active"]) + int(info["pool_clock_bytes"])}
+
+    def cpu_seconds(self) -> float:
+        return sum(int(task.read_text().split()[0]) for task in Path(f"/proc/{self.server.process.pid}/task").glob("*/schedstat")) / 1e9
+
+    def taken(self) -> dict[str, float]:
+        """MiB by each measure."""
+        return {measure: (now - self.empty[measure]) / 2**20 for measure, now in self.present().items()}
+
+
+def play(subjects: list[Subject], number: int) -> None:
+    for subject in subjects:
+        subject.send(number)
+    for subject in subjects:
+        subject.replies.expect_pong()
+
+
+def print_table(measure: str, found: dict[str, dict[str, dict[str, float]]], ours: list[str]) -> None:
+    names, unit = list(next(iter(found.values()))), "ms" if measure == "CPU" else "MiB"
+    print(f"\n| {measure}, {unit} (ratio) | {' | '.join(names)} |\n" + "| --- " * (1 + len(names)) + "|")
+    ratios: dict[str, list[float]] = {name: [] for name in ours}
+    for dataset, servers in found.items():
+        taken = {name: figures[measure] for name, figures in servers.items()}
+        best = min(figure for name, figure in taken.items() if name not in ours)
+        for name in ours:
+            ratios[name].append(best / taken[name])
+        cells = (f"{figure:.1f}" + (f" ({ratios[name][-1]:.2f})" if name in ours else "") for name, figure in taken.items())
+        print(f"| {dataset} | {' | '.join(cells)} |")
+    means = {name: f"**{statistics.geometric_mean(each):.2f}** ({min(each):.2f})" for name, each in ratios.items()}
+    print(f"| **mean ratio** (worst) | {' | '.join(means.get(name, '') for name in names)} |")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("binary")
+    parser.add_argument("--before", help="another binary of EagleDB, for the same run")
+    parser.add_argument("--presets", nargs="+", choices=PRESETS, default=list(PRESETS))
+    parser.add_argument("--datasets", nargs="+", choices=DATASETS, default=list(DATASETS), metavar="NAME")
+    parser.add_argument("--megabytes", type=int, default=40, help="about the size of each dataset in Redis")
+    parser.add_argument("--seconds", type=int, default=70, choices=range(1, SECONDS_MAX + 1), metavar="N", help="of the slow phase")
+    parser.add_argument("--directives", type=shlex.split, default=[], help="more arguments for EagleDB, in one word")
+    options = parser.parse_args()
+    ours = {name: [options.binary, *PRESETS[name], *options.directives] for name in options.presets}
+    ours |= {f"{name}, before": [options.before, *PRESETS[name]] for name in options.presets if options.before}
+    commands = {name: [program] for name, program in (peer.split("=", 1) for peer in peers())} | ours
+    traces = {dataset: trace(dataset, options.megabytes) for dataset in options.datasets}
+    with contextlib.ExitStack() as stack:
+        subjects = {
+            dataset: {name: Subject(stack, name, command, pieces) for name, command in commands.items()} for dataset, pieces in traces.items()
+        }
+        everyone = [subject for servers in subjects.values() for subject in servers.values()]
+        for number in range(FAST_PIECES):
+            play(everyone, number)
+        spent = {subject: subject.cpu_seconds() for subject in everyone}
+        began = time.monotonic()
+        for number in range(options.seconds * PIECES_A_SECOND):
+            play(everyone, FAST_PIECES + number)
+            time.sleep(max(0, began + (number + 1) / PIECES_A_SECOND - time.monotonic()))
+        print(f"The slow phase took {time.monotonic() - began:.0f} s.")
+        found = {
+            dataset: {name: it.taken() | {"CPU": 1000 * (it.cpu_seconds() - spent[it])} for name, it in servers.items()}
+            for dataset, servers in subjects.items()
+        }
+    for measure in (*MEASURES, "CPU"):
+        print_table(measure, found, list(ours))
+
+
+if __name__ == "__main__":
+    main()
