@@ -17,7 +17,8 @@ class Checkouts(unittest.TestCase):
         self.addCleanup(folder.cleanup)
         self.root = Path(folder.name)
         self.variables = os.environ | {"EAGLEDB_BUILD_CACHE": str(self.root / "cache")}
-        self.variables.pop("CARGO_TARGET_DIR", None)
+        for name in ("CARGO_TARGET_DIR", "CARGO_INCREMENTAL"):
+            self.variables.pop(name, None)
 
     def call(self, checkout, *words):
         return subprocess.run(words, cwd=checkout, env=self.variables, check=True, capture_output=True, text=True)

@@ -82,7 +82,7 @@ impl Server {
     fn ask(&mut self, table: &str, input: &[Vec<u8>]) -> Result<Fields, Box<dyn Error>> {
         match table {
             "long_double" => {
-                self.call(&[b"SET", b"oracle", &input[0]])?;
+                let _ = self.call(&[b"SET", b"oracle", &input[0]])?;
                 Ok(one(text(self.call(&[
                     b"INCRBYFLOAT",
                     b"oracle",
@@ -90,15 +90,15 @@ impl Server {
                 ])?)))
             }
             "double" => {
-                self.call(&[b"DEL", b"oracle"])?;
+                let _ = self.call(&[b"DEL", b"oracle"])?;
                 // A long member makes it a skip list: the packed form stores -0 as 0.
                 let member = [b'm'; 100];
-                self.call(&[b"ZADD", b"oracle", &input[0], &member])?;
+                let _ = self.call(&[b"ZADD", b"oracle", &input[0], &member])?;
                 Ok(one(text(self.call(&[b"ZSCORE", b"oracle", &member])?)))
             }
             "glob" => {
-                self.call(&[b"DEL", b"oracle"])?;
-                self.call(&[b"SADD", b"oracle", &input[1]])?;
+                let _ = self.call(&[b"DEL", b"oracle"])?;
+                let _ = self.call(&[b"SADD", b"oracle", &input[1]])?;
                 let found = self.call(&[b"SSCAN", b"oracle", b"0", b"MATCH", &input[0]])?;
                 Ok(one(yes_or_no(matches!(found, Reply::Array(parts)
                     if parts[1] != Reply::Array(Vec::new())))))
@@ -118,7 +118,7 @@ impl Server {
 
     /// Lets the server split the line of an inline command.
     fn split(&mut self, line: &[u8]) -> Result<Fields, Box<dyn Error>> {
-        self.call(&[b"DEL", b"oracle"])?;
+        let _ = self.call(&[b"DEL", b"oracle"])?;
         self.client
             .send_raw(&[b"RPUSH oracle first ", line, b"\r\n"].concat())?;
         if let Reply::Error(_) = self.client.receive()? {
