@@ -48,9 +48,10 @@ use super::definitions::IndexDefinition;
 use super::entry::KeyInfo;
 use super::keyspace::Keyspace;
 use super::keyspace::snapshots::{Part, SlotAtCut, SnapshotRun, TakeKeys};
-use super::locks::Access;
+use super::locks::{Access, Locks};
 use super::view::View;
 use super::{DATABASES_MAX, SLOTS};
+use crate::sync::Guard;
 
 /// Receives the keys of a snapshot.
 pub trait SnapshotSink: TakeKeys {
@@ -141,18 +142,27 @@ impl Keyspace {
         self.cut(None, sink, Some(wait_max))
     }
 
+    /// The pin comes second. A thread that waited pinned would keep the long transaction that has the lock from reusing its blocks.
+    fn lock_and_pin(
+        &self,
+        access: Access<'_>,
+        wait_max: Option<Duration>,
+    ) -> Option<(Locks<'_>, Guard)> {
+        let locks = match wait_max {
+            None => self.slots().lock(access),
+            Some(wait_max) => self.slots().lock_within(access, wait_max)?,
+        };
+        Some((locks, self.pin()))
+    }
+
     fn cut(
         &self,
         slots: Option<Box<[u16]>>,
         sink: Arc<dyn SnapshotSink>,
         wait_max: Option<Duration>,
     ) -> Option<Snapshot<'_>> {
-        let guard = self.pin();
         let access = slots.as_deref().map_or(Access::All, Access::Slots);
-        let _locks = match wait_max {
-            None => self.slots().lock(access),
-            Some(wait_max) => self.slots().lock_within(access, wait_max)?,
-        };
+        let (_locks, guard) = self.lock_and_pin(access, wait_max)?;
         let mut runs = self.snapshots().write();
         // Looks can do without a snapshot, so they leave room for files and replicas.
         let runs_max = wait_max.map_or(SNAPSHOTS_MAX, |_| SNAPSHOTS_MAX / 2);
@@ -237,15 +247,9 @@ impl Snapshot<'_> {
         wait_max: Option<Duration>,
     ) -> Option<bool> {
         let keyspace = self.keyspace;
-        let lock = |slot: u16| match wait_max {
-            None => Some(keyspace.slots().lock(Access::Slots(&[slot]))),
-            Some(wait_max) => keyspace
-                .slots()
-                .lock_within(Access::Slots(&[slot]), wait_max),
-        };
+        let lock = |slot: u16| keyspace.lock_and_pin(Access::Slots(&[slot]), wait_max);
         if let Some(key) = self.run.first_unfinished() {
-            let guard = keyspace.pin();
-            let _lock = lock(key.slot)?;
+            let (_lock, guard) = lock(key.slot)?;
             self.run.hand_over_part(keyspace, &guard, &key, Part::Piece);
             return Some(true);
         }
@@ -262,8 +266,7 @@ impl Snapshot<'_> {
             // Before the lock, so that no writer waits for the disk.
             let left = buckets_max.saturating_sub(buckets);
             self.run.fetch(self.keyspace, slot, left);
-            let guard = self.keyspace.pin();
-            let _lock = lock(slot)?;
+            let (_lock, guard) = lock(slot)?;
             loop {
                 let advanced = self.run.advance(keyspace, &guard, slot, Pending::NONE);
                 self.passed += usize::from(!advanced.is_more);
