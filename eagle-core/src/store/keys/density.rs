@@ -323,13 +323,15 @@ impl Density {
         Density::least_score_at(GRACE_TICKS) + weight * u64::from(per_byte)
     }
 
-    /// Returns an eviction score that ranks keys as LRU does, except that keys in constant use are evicted last.
+    /// Returns an eviction score that ranks keys as LRU does, except that keys in constant use are evicted last. A key with many uses also
+    /// outlasts the keys that were written in its tick: a burst can fill a small cache within one tick.
     #[doc(hidden)]
     #[inline]
     pub fn score_by_age(&self, clock: u32) -> u64 {
-        match self.age(clock) <= HOT_AGE_TICKS_MAX && self.uses(clock) >= HOT_USES_MIN {
-            true => 0,
-            false => self.score_by_age_alone(clock),
+        match self.age(clock) {
+            _ if self.uses(clock) < HOT_USES_MIN => self.score_by_age_alone(clock),
+            ..=HOT_AGE_TICKS_MAX => 0,
+            age => Density::least_score_at(age) + u64::from(COUNTER_MAX - self.uses(clock)),
         }
     }
 
