@@ -410,7 +410,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
                 // WATCH knows the expiry time of a watched key, so only expired fields must be reported to it.
                 let mut commit = |view: View<'_>| {
                     // A pause may have begun while this thread waited for the slot lock. Then nothing may be deleted.
-                    if node.keeps_expired(unix_ms()) {
+                    if node.keeps_expired(unix_ms()) || node.hands_over(&view) {
                         return false;
                     }
                     let mut stream = node.stream();

@@ -319,6 +319,23 @@ impl Node {
             || self.keyspace.disk().lacks_room()
     }
 
+    /// Whether `view` has locked a slot that a move has paused. Its expired keys must stay: the target has them already, and would raise
+    /// their events again.
+    pub(crate) fn hands_over(&self, view: &eagle_core::store::View<'_>) -> bool {
+        let cluster = self
+            .cluster
+            .as_ref()
+            .filter(|_| self.slots_in_transfer.any());
+        cluster.is_some_and(|cluster| {
+            cluster
+                .jobs
+                .paused
+                .lock()
+                .iter()
+                .any(|slot| view.covers(slot))
+        })
+    }
+
     /// Notes that a write has failed because the pool cannot grow. Logs it at most every 30 s, as clients keep trying.
     pub fn tell_of_full_pool(&self, lack: Lack, now_ms: u64) {
         const PERIOD_MS: u64 = 30_000;

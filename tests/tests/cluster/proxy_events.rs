@@ -238,3 +238,35 @@ fn shards_with_redis_tell_each_expiry_once() {
         0
     );
 }
+
+#[test]
+fn a_key_that_expires_while_its_slot_is_handed_over_expires_once() {
+    let cluster = Cluster::create(vec![
+        launch().option("notify-keyspace-events", "Ex").option(
+            "cluster-slot-migration-write-pause-timeout",
+            "60000"
+        );
+        3
+    ]);
+    let [mut source, mut target] = [0, 1].map(|node| cluster.nodes[node].client());
+    let mut listener = subscribed(cluster.nodes[2].client());
+    let slot = key_slot(b"{shop}");
+    for line in ["DEBUG SET-ACTIVE-EXPIRE 0", "PSETEX {shop}end 1 v"] {
+        must(&mut source, line).assert_ok();
+    }
+    must(&mut target, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 1").assert_ok();
+    moves::begin(&mut source, (slot, slot), &cluster.id(1)).assert_ok();
+    moves::wait_state(&cluster.nodes[1], "failover-granted");
+    must(&mut source, "DEBUG SET-ACTIVE-EXPIRE 1").assert_ok();
+    assert!(must(&mut source, "GET {shop}end").is_nil());
+    must(&mut source, "PSETEX {bar}end 1 v").assert_ok();
+    assert_eq!(
+        heard_until(&mut listener, "expired"),
+        ["__keyevent@0__:expired {bar}end"]
+    );
+    must(&mut target, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 0").assert_ok();
+    assert_eq!(
+        heard_until(&mut listener, "expired"),
+        ["__keyevent@0__:expired {shop}end"]
+    );
+}

@@ -228,7 +228,7 @@ impl Context<'_> {
             return;
         }
         let met = self.view.take_met();
-        if self.node.keeps_expired(self.now_ms) {
+        if self.node.keeps_expired(self.now_ms) || self.node.hands_over(&self.view) {
             return;
         }
         if !met.fields.is_empty() && !self.config.manners().leaves_expired_fields {

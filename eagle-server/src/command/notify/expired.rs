@@ -54,7 +54,7 @@ pub(in crate::command) fn remove_if_expired(
         .keyspace
         .view_with(locks, worker, guard, now_ms, SLOTS_WAIT_MAX);
     // A large key stays until the snapshots have taken it.
-    if node.keeps_expired(now_ms) || !view.hand_over_piece(db, key) {
+    if node.keeps_expired(now_ms) || node.hands_over(&view) || !view.hand_over_piece(db, key) {
         return;
     }
     // The view hides an expired key, but `remove` still deletes it. If the pool is full, that is done some other time.
@@ -80,7 +80,7 @@ fn remove_lapsed(
     let slot = [key_slot(key)];
     let access = Access::Slots(&slot);
     let mut view = node.keyspace.view(worker, guard, access, unix_ms());
-    if node.keeps_expired(unix_ms()) || !view.hand_over_piece(db, key) {
+    if node.keeps_expired(unix_ms()) || node.hands_over(&view) || !view.hand_over_piece(db, key) {
         return;
     }
     // If the pool is full, that is done some other time.
