@@ -7,7 +7,7 @@
 #   cases    integration tests, with all cases and rounds
 #   presets  the tests that take a preset in turn, each without one, with `durable` and with `cache`
 #   threads  integration tests, on servers with 128 threads
-#   compressed  comparisons, crashes, damages, paging and the quick suites, with every string compressed
+#   compressed  comparisons, crashes, damages, paging and the quick suites, with every value compressed
 #   suites   each file and unit of the suites of Redis and Valkey, in all its modes
 #   tls      the suite of Redis 7.0 with TLS
 #
@@ -72,9 +72,9 @@ part_compressed() {
   # The other test of paging counts the pages that strings of zeros take.
   for name in differential:: linearizable:: generated_copies:: kill9_commands:: damages:: pool_tools:: \
     paging::{a_request,all_types,cold_keys,no_request,random_writes}; do
-    EAGLEDB_ARGS='--string-compression all' tests/run.sh --again one "$name" || status=1
+    EAGLEDB_ARGS='--compression all' tests/run.sh --again one "$name" || status=1
   done
-  EAGLEDB_DEFAULTS='string-compression all' suites --quick && return $status
+  EAGLEDB_DEFAULTS='compression all' suites --quick && return $status
 }
 
 (($#)) || set -- quick models cases presets threads compressed suites tls

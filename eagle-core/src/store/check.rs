@@ -10,7 +10,7 @@ use super::checker::{CheckReport, Checker, Found};
 use super::dash::layout::{NodeRef, Record};
 use super::dash::{Words, verify};
 use super::entry::{TypeCode, ValueType};
-use super::keyspace::dictionaries::{COPY_BYTES, sound_copy};
+use super::keyspace::dictionaries::COPY_BYTES;
 use super::keyspace::journal::JOURNAL_BYTES;
 use super::keyspace::{Keyspace, counts};
 use super::locks::Access;
@@ -21,6 +21,7 @@ use super::trash::{self, HEADER_BYTES, TrashKind};
 use super::types::{self, Type};
 use super::{DATABASES_MAX, SLOTS, catalogue, key_slot};
 use crate::pmem::{self, Offset, Pool};
+use crate::sync::scratch;
 
 impl Keyspace {
     /// Checks the whole keyspace, with all slots locked. Meant for an idle server and for tests.
@@ -92,21 +93,37 @@ impl Checker<'_> {
                 root::dictionary_at(keyspace.root(), number).map(|at| reader.load(at));
             for at in copies {
                 self.needs_layout(root::VERSION_COMPRESSED, at);
-                if self.reach(at, COPY_BYTES as u64) && sound_copy(&reader, tag, at).is_none() {
+                if self.reach(at, COPY_BYTES as u64) && reader.dictionary_copy(tag, at).is_none() {
                     self.fault(format!("copy {at:#x} of dictionary {number} is damaged"));
                 }
             }
         }
     }
 
-    /// If the entry at `at` holds a compressed string, checks that the string can be decompressed. Do not call this for a deleted value,
-    /// because its dictionary may have been removed.
-    fn compressed_string(&mut self, keyspace: &Keyspace, at: u64) {
-        if let Some(string) = Blob::read(&self.reader, at).compressed(&self.reader) {
-            self.needs_layout(root::VERSION_COMPRESSED, at);
-            if keyspace.try_expand(&self.reader, string).is_none() {
-                self.fault(format!("the string in blob {at:#x} cannot be expanded"));
-            }
+    /// Checks the entry at `at` if its value is compressed. Do not call this for a deleted value, because its dictionary may have been
+    /// removed.
+    fn compressed_value(&mut self, at: u64) {
+        let blob = Blob::read(&self.reader, at);
+        let Some(value) = blob.compressed(&self.reader) else {
+            return;
+        };
+        let is_collection = blob.is_compressed_collection();
+        self.needs_layout(
+            if is_collection {
+                root::VERSION_COLLECTIONS
+            } else {
+                root::VERSION_COMPRESSED
+            },
+            at,
+        );
+        if self.reader.try_expand(value).is_none() {
+            self.fault(format!("the value in blob {at:#x} cannot be expanded"));
+        } else if let Some(of_type) =
+            types::find(blob.value_type(&self.reader)).filter(|_| is_collection)
+        {
+            let mark = scratch::mark();
+            (of_type.check)(self, &blob);
+            scratch::rewind(mark);
         }
     }
 
@@ -124,7 +141,7 @@ impl Checker<'_> {
                 let noted = counts(&self.reader, array, slot);
                 let found = match self.reader.load(root::slot_at(array, slot)) {
                     0 => Counts::default(),
-                    table => self.entries(keyspace, NodeRef::from_raw(table), Some(slot)),
+                    table => self.entries(NodeRef::from_raw(table), Some(slot)),
                 };
                 self.indexed(index, slot);
                 if noted != found {
@@ -236,7 +253,7 @@ impl Checker<'_> {
     }
 
     /// Checks a table of entries; returns its counts.
-    fn entries(&mut self, keyspace: &Keyspace, root: NodeRef, slot: Option<u16>) -> Counts {
+    fn entries(&mut self, root: NodeRef, slot: Option<u16>) -> Counts {
         let mut found = Found::default();
         verify::table(&self.reader, root, &mut found);
         self.found(&mut found);
@@ -245,7 +262,7 @@ impl Checker<'_> {
         for record in found.records {
             counts = counts.plus(1, i32::from(has_ttl(record)));
             let key = self.entry(record, slot);
-            self.compressed_string(keyspace, record.blob());
+            self.compressed_value(record.blob());
             if !keys.insert(key) {
                 self.fault(format!("slot {slot:?} holds a key twice"));
             }
@@ -278,6 +295,7 @@ impl Checker<'_> {
         }
         if let Some(of_type) = self.type_of(blob.value_type(&self.reader), record.blob())
             && self.has_proper_mark(&blob)
+            && !blob.is_compressed_collection()
         {
             (of_type.check)(self, &blob);
         }

@@ -176,10 +176,19 @@ impl Encoding {
     pub(super) const COMPRESSED_RAW: Encoding = Encoding::Listpack;
     pub(super) const COMPRESSED_EMBSTR: Encoding = Encoding::Intset;
 
-    /// Returns the encoding that is stored in the pool for a compressed string whose original encoding is `self` (`raw` or `embstr`).
+    /// These mark a value of another type as compressed. The first stands for [`Encoding::Listpack`]. The second stands for
+    /// [`Encoding::Intset`], and the third, in a hash, for [`Encoding::Hashtable`].
+    pub(super) const COMPRESSED_PACKED: Encoding = Encoding::Raw;
+    pub(super) const COMPRESSED_INTSET: Encoding = Encoding::Embstr;
+    pub(super) const COMPRESSED_TABLE: Encoding = Encoding::Embstr;
+
+    /// Returns the encoding that is stored in the pool for a compressed value whose original encoding is `self`.
     pub(super) fn compressed(self) -> Encoding {
         match self {
             Encoding::Embstr => Encoding::COMPRESSED_EMBSTR,
+            Encoding::Listpack => Encoding::COMPRESSED_PACKED,
+            Encoding::Intset => Encoding::COMPRESSED_INTSET,
+            Encoding::Hashtable => Encoding::COMPRESSED_TABLE,
             _ => Encoding::COMPRESSED_RAW,
         }
     }

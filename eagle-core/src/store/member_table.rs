@@ -42,12 +42,31 @@ impl MemberTable {
         writer: &mut PoolWriter<'_, '_>,
         members: impl ExactSizeIterator<Item = Pair<'p>>,
     ) -> Result<MemberTable, StoreError> {
-        let len = members.len() as u64;
-        let mut records = Vec::with_capacity(members.len());
+        MemberTable::build_by(writer, members, table::build)
+    }
+
+    /// Like [`MemberTable::build`], for members that have been a table before. They keep their order.
+    pub(super) fn rebuild<'p>(
+        writer: &mut PoolWriter<'_, '_>,
+        members: impl Iterator<Item = Pair<'p>>,
+    ) -> Result<MemberTable, StoreError> {
+        MemberTable::build_by(writer, members, table::build_in_order)
+    }
+
+    fn build_by<'p, 'w, 'a>(
+        writer: &mut PoolWriter<'w, 'a>,
+        members: impl Iterator<Item = Pair<'p>>,
+        build: impl FnOnce(
+            &mut PoolWriter<'w, 'a>,
+            std::vec::IntoIter<(Hash, Record)>,
+        ) -> Result<NodeRef, StoreError>,
+    ) -> Result<MemberTable, StoreError> {
+        let mut records = Vec::with_capacity(members.size_hint().0);
         for (name, value) in members {
             records.push((writer.hasher.hash(name), write(writer, name, value)?));
         }
-        let root = table::build(writer, records.into_iter())?;
+        let len = records.len() as u64;
+        let root = build(writer, records.into_iter())?;
         let mut header = [0; HEADER_BYTES / 8];
         header[..2].copy_from_slice(&[root.raw(), len]);
         Ok(MemberTable {

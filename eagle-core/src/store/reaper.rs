@@ -79,6 +79,7 @@ impl Keyspace {
                     pool: self.pool(),
                     guard: &guard,
                     hasher: self.hasher(),
+                    dictionaries: &self.compression.dictionaries,
                 };
                 let is_held = |array| self.is_in_snapshot(array);
                 let blocks_min = REAP_BLOCKS.min(budget - freed);

@@ -46,6 +46,9 @@ pub(super) const VERSION_NAMED_INDEXES: u64 = 8;
 /// The layout version of a pool that may contain compressed strings.
 pub(super) const VERSION_COMPRESSED: u64 = 9;
 
+/// The layout version of a pool that may contain compressed collections too.
+pub(super) const VERSION_COLLECTIONS: u64 = 10;
+
 /// The maximum number of compression dictionaries. They are numbered from 1 to this value.
 pub(super) const DICTIONARIES: u8 = 8;
 

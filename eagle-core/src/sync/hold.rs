@@ -64,6 +64,7 @@ fn delay(action: Box<dyn FnOnce() + Send>) {
 /// of transactions, and no memory would be freed.
 #[inline]
 pub(crate) fn pin_anew() -> Guard {
+    super::scratch::release();
     if HOLD_COUNT.load(Ordering::Relaxed) != 0 && !is_pinned() {
         // If the thread is ending, it has no hold to continue.
         let _ = OWN.try_with(RefCell::take);

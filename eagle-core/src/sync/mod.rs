@@ -13,6 +13,8 @@ pub(crate) mod loan;
 pub(crate) mod lock_queue;
 mod prefetch;
 pub mod primitive;
+#[cfg(not(loom))]
+pub(crate) mod scratch;
 pub(crate) mod six_bits;
 mod slot_seq;
 mod vectors;

@@ -1,4 +1,4 @@
-//! The background thread that runs the [`Compressor`] (`string-compression`). It decides when to walk over all keys, and how much processor
+//! The background thread that runs the [`Compressor`] (`compression`). It decides when to walk over all keys, and how much processor
 //! time to spend on that.
 
 use crate::command::evict::{can_evict, idle_s, lfu_decayed};
@@ -8,7 +8,7 @@ use eagle_base::config::topic::StringCompression;
 use eagle_base::progress;
 use eagle_core::store::{Aim, Compressor, Passing, Walked, Worker};
 use eagle_persist::pace::processor_time;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
 use std::thread::park_timeout;
 use std::time::{Duration, Instant};
 
@@ -18,11 +18,11 @@ const TURN: Duration = Duration::from_millis(10);
 const REST_FACTOR: u32 = 3;
 
 /// The compression thread does not sleep while a replica's data exceeds `maxmemory` by more than 1/`URGENT_EXCESS_SHARE`. Otherwise the
-/// thread that applies the primary's writes would soon have to compress strings itself.
+/// thread that applies the primary's writes would soon have to compress values itself.
 const URGENT_EXCESS_SHARE: u64 = 32;
 
 /// With `string-compression undo`, decompression stops while less than 1/`UNDO_MARGIN_SHARE` of `maxmemory` is free. This margin is needed
-/// because one step may decompress many strings. `UNDO_MARGIN_BYTES` bounds the margin.
+/// because one step may decompress many values. `UNDO_MARGIN_BYTES` bounds the margin.
 const UNDO_MARGIN_SHARE: u64 = 8;
 const UNDO_MARGIN_BYTES: (u64, u64) = (512 << 10, 4 << 20);
 
@@ -44,7 +44,7 @@ const GAIN_SHARE: u64 = 16;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_PER_KEY_US: u64 = 20;
 
-/// The period over which reads of compressed strings are counted. Strings with many reads in a period are then kept uncompressed for a
+/// The period over which reads of compressed values are counted. Values with many reads in a period are then kept uncompressed for a
 /// while, up to a fixed share of the data.
 const READS_PERIOD: Duration = Duration::from_secs(1);
 const HOT_TIME: Duration = Duration::from_secs(60);
@@ -64,12 +64,15 @@ pub(super) fn run(node: &Node, stop: &AtomicBool) {
             StringCompression::Yes | StringCompression::All => Aim::Compress,
             _ if !node.keyspace.may_have_compressed() => {
                 job = None;
-                rest_unused(stop);
+                park_timeout(UNUSED_PERIOD);
                 continue;
             }
             StringCompression::Undo => Aim::Expand,
             _ => Aim::Count,
         };
+        if aim != Aim::Compress && node.is_compressor_awaited() {
+            node.end_awaited_walk(0, false);
+        }
         let lacks_room = aim == Aim::Expand && lacks_room_to_expand(node);
         if lacks_room && !has_warned {
             tracing::warn!(
@@ -77,7 +80,7 @@ pub(super) fn run(node: &Node, stop: &AtomicBool) {
             );
         }
         has_warned = aim == Aim::Expand && (has_warned || lacks_room);
-        if lacks_room || must_wait(node) {
+        if lacks_room || node.holds_compressor() {
             node.rest(PERIOD, node.loading.current().is_some());
             continue;
         }
@@ -88,7 +91,7 @@ pub(super) fn run(node: &Node, stop: &AtomicBool) {
         }
         let goes_on = job.walk(node, aim);
         let pause_ends_at = Instant::now() + REST_FACTOR * processor_time().saturating_sub(started);
-        if !goes_on {
+        if !goes_on && (!node.is_compressor_awaited() || job.compressor.is_walking()) {
             // Sleep only briefly if the last compression pass was recent and saved memory. On a node with little activity, threads normally
             // sleep longer, but a small cache can replace all its keys in that time.
             node.rest(
@@ -105,25 +108,16 @@ pub(super) fn run(node: &Node, stop: &AtomicBool) {
     }
 }
 
-/// Sleeps while compression is not used. A change of `string-compression` wakes the thread shortly before the new value can be read. So
-/// after an early wake-up, the thread sleeps for one more short period.
-fn rest_unused(stop: &AtomicBool) {
-    let started = Instant::now();
-    park_timeout(UNUSED_PERIOD);
-    if started.elapsed() < UNUSED_PERIOD && progress::goes_on(stop) {
-        park_timeout(PERIOD);
-    }
-}
-
 fn is_urgent(node: &Node) -> bool {
     let config = node.config.load();
     let limit = config.memory.maxmemory;
-    limit != 0
-        && node.ignores_maxmemory(&config)
-        && node.data_bytes() > limit.saturating_add(limit / URGENT_EXCESS_SHARE)
+    node.is_compressor_awaited()
+        || limit != 0
+            && node.ignores_maxmemory(&config)
+            && node.data_bytes() > limit.saturating_add(limit / URGENT_EXCESS_SHARE)
 }
 
-/// Returns true if decompressing more strings could cause keys to be evicted or writes to be refused.
+/// Returns true if decompressing more values could cause keys to be evicted or writes to be refused.
 fn lacks_room_to_expand(node: &Node) -> bool {
     let (config, room) = (node.config.load(), node.keyspace.headroom());
     let limit = config.memory.maxmemory;
@@ -131,21 +125,6 @@ fn lacks_room_to_expand(node: &Node) -> bool {
     let used = node.data_bytes() + node.clients.counted_memory();
     (1..used + margin).contains(&limit) && !node.ignores_maxmemory(&config)
         || room.free < 2 * room.margin()
-}
-
-fn must_wait(node: &Node) -> bool {
-    // Do not compress until the saved access times are restored. They are stored by each key's location in the pool, and compression would
-    // move the keys.
-    node.pressure.awaits_access_times.load(Relaxed)
-        || node.loading.current().is_some()
-        || node.is_damaged()
-        || node.cron_paused.load(Relaxed)
-}
-
-/// Returns the total number of bytes that have ever been allocated in the pool, plus those that have been freed.
-fn traffic(node: &Node) -> u64 {
-    let keyspace = &node.keyspace;
-    keyspace.used_bytes() + 2 * (keyspace.released_bytes() + keyspace.usage().retired)
 }
 
 struct Job {
@@ -163,6 +142,8 @@ struct Job {
     cause: u64,
     ended_at: Instant,
     has_work: bool,
+    /// Writes have waited for the present pass since its start.
+    is_awaited: bool,
     doublings: u32,
     reads_at: Instant,
     hot_at: Instant,
@@ -181,6 +162,7 @@ impl Job {
             cause: 0,
             ended_at: now,
             has_work: false,
+            is_awaited: false,
             doublings: 0,
             reads_at: now,
             hot_at: now,
@@ -195,7 +177,7 @@ impl Job {
         if self.reads_at.elapsed() >= READS_PERIOD {
             self.reads_at = Instant::now();
             let (config, used) = (node.config.load(), node.data_bytes());
-            // Frequently read strings are decompressed. Give them at most half of the free memory, so that writes still find room.
+            // Frequently read values are decompressed. Give them at most half of the free memory, so that writes still find room.
             let room = match config.memory.maxmemory {
                 limit @ 1.. if !can_evict(node, &config) => limit.saturating_sub(used),
                 _ => u64::MAX,
@@ -210,7 +192,7 @@ impl Job {
     }
 
     fn is_due(&self, node: &Node, aim: Aim) -> bool {
-        let (keyspace, traffic) = (&node.keyspace, traffic(node));
+        let (keyspace, traffic) = (&node.keyspace, node.pool_traffic());
         // If the pool is larger than memory (*paged*), start passes as rarely as possible, because each pass must read the pool from the
         // disk.
         let is_paged = keyspace.is_paging();
@@ -237,18 +219,25 @@ impl Job {
     fn walk(&mut self, node: &Node, aim: Aim) -> bool {
         let keyspace = &node.keyspace;
         if !self.compressor.is_walking() {
-            if !self.is_due(node, aim) {
+            self.is_awaited = node.is_compressor_awaited();
+            if self.is_awaited {
+                self.compressor.forget_hot();
+            } else if !self.is_due(node, aim) {
                 return false;
             }
-            self.cause = traffic(node).saturating_sub(self.traffic + self.own_traffic);
+            self.cause = node
+                .pool_traffic()
+                .saturating_sub(self.traffic + self.own_traffic);
             self.data_bytes = keyspace.counted_bytes();
-            self.traffic = traffic(node);
+            self.traffic = node.pool_traffic();
         }
         self.aim = Some(aim);
         let (started, now_ms, density) = (Instant::now(), unix_ms(), keyspace.density());
         let memory = &node.config.load().memory;
         let is_lfu = memory.maxmemory_policy.is_lfu();
+        let is_awaited = node.is_compressor_awaited();
         let is_warm = |clock| match is_lfu {
+            _ if is_awaited => false,
             true if density.is_on() => density.score_by_age(clock) == 0,
             true => lfu_decayed(clock, now_ms, memory.lfu_decay_time) >= WARM_COUNTER_MIN,
             false => idle_s(clock, now_ms) == 0,
@@ -278,6 +267,9 @@ impl Job {
             }
         };
         keyspace.release_freed(&mut self.worker);
+        if self.compressor.take_has_gained() {
+            node.note_compressor_gain();
+        }
         goes_on
     }
 
@@ -294,11 +286,14 @@ impl Job {
         // `*-density` eviction policy, where keys get older only through writes, and not as time passes.
         let will_cool = walked.has_met_warm && !keyspace.density().is_on() && !keyspace.is_paging();
         self.has_work = walked.has_left_work || will_cool;
+        if self.is_awaited {
+            node.end_awaited_walk(self.traffic + self.own_traffic, walked.has_left_work);
+        }
         self.ended_at = Instant::now();
         self.worker.give_back(&keyspace.pin());
         if self.aim == Some(Aim::Expand) && !keyspace.may_have_compressed() {
             tracing::info!(
-                "All strings are expanded: the pool no longer has the format for compression"
+                "All values are expanded: the pool no longer has the format for compression"
             );
         }
     }

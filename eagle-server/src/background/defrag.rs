@@ -41,7 +41,7 @@ const IDLE_PERCENT: u32 = 60;
 
 /// Without `activedefrag`: start if at least this many bytes are wasted, at least one part in this many of the data,
 /// for at least this time.
-const WASTE_BYTES_MIN: u64 = 16 << 20;
+const WASTE_BYTES_MIN: u64 = 4 << 20;
 const WASTE_SHARE: u64 = 6;
 const PAGED_WASTE_SHARE: u64 = 2;
 const WASTE_TIME: Duration = Duration::from_secs(2);

@@ -11,6 +11,7 @@ use crate::background::cache_size::Follower;
 use crate::background::pool_disk::Unsharing;
 use crate::node::Node;
 use crate::node::spare_time::SpareTime;
+use eagle_base::config::topic::StringCompression;
 use eagle_base::progress;
 use eagle_core::process::{give_back_heap, keep_heap_small};
 use eagle_metrics::resident::Resident;
@@ -37,6 +38,39 @@ const SEARCH_HEAP_BYTES_MIN: u64 = 32 << 20;
 const SEARCH_DUTY: u32 = 50;
 const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(1);
 
+/// It is also released when the heap has grown by this many bytes, as by the buffers of a snapshot. The heap is measured at this interval,
+/// and never while the data rest.
+const GROWTH_BYTES_MIN: u64 = 2 << 20;
+const GROWTH_PERIOD: Duration = Duration::from_secs(5);
+
+/// The state of releasing the heap after it has grown.
+struct Growth {
+    due_at: Instant,
+    /// The node's count of changes at the last two measurements. A snapshot may end after the last write.
+    changes: [u64; 2],
+    /// The smallest size of the heap since the last release.
+    least_bytes: u64,
+}
+
+impl Growth {
+    fn follow(&mut self, node: &Node) {
+        let (now, changes) = (Instant::now(), node.changes());
+        if now < self.due_at || self.changes == [changes; 2] {
+            return;
+        }
+        self.changes = [self.changes[1], changes];
+        let heap_bytes = || node.heap_bytes(&Resident::read());
+        self.least_bytes = match heap_bytes() {
+            bytes if bytes < self.least_bytes + GROWTH_BYTES_MIN => bytes.min(self.least_bytes),
+            _ => {
+                give_back_heap();
+                heap_bytes()
+            }
+        };
+        self.due_at = now + GROWTH_PERIOD.max(now.elapsed() * SEARCH_DUTY);
+    }
+}
+
 /// Releases free memory until `stop` is set.
 pub fn run(node: &Node, stop: &AtomicBool) {
     let mut spare = SpareTime::default();
@@ -45,6 +79,11 @@ pub fn run(node: &Node, stop: &AtomicBool) {
     let small_heap = std::sync::Once::new();
     let mut search_due_at = Instant::now();
     let (mut released, mut given_back) = (0, 0);
+    let mut growth = Growth {
+        due_at: Instant::now() + GROWTH_PERIOD,
+        changes: [0; 2],
+        least_bytes: 0,
+    };
     let mut cache_size = Follower::new(node);
     while progress::goes_on(stop) {
         node.rest(PERIOD, false);
@@ -70,7 +109,8 @@ pub fn run(node: &Node, stop: &AtomicBool) {
         }
         let now = Instant::now();
         let is_bounded = node.config.load().memory.maxmemory != 0;
-        if is_bounded {
+        growth.follow(node);
+        if is_bounded || node.config.added().load().memory.compression == StringCompression::Yes {
             small_heap.call_once(keep_heap_small);
         }
         if is_bounded

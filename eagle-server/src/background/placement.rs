@@ -6,9 +6,9 @@
 //! | not spent | because |
 //! |---|---|
 //! | while a third of the pool is replaced between two write-backs | even all of its pages are no more than three times the writes |
-//! | beyond half the data's size, or a quarter above `maxmemory` | memory must follow the data |
+//! | beyond `pool-spare-percent` of the data's size, or a quarter above `maxmemory` | memory must follow the data |
 //! | beyond three quarters of `pool-memory`, or with a pool that is paged | paging costs more, and places blocks by itself |
-//! | beyond a tenth above `maxmemory` in a cache | a cache is always full, so it would never give that memory back |
+//! | beyond a twentieth above `maxmemory` in a cache | a cache is always full, so it would never give that memory back |
 //! | with `activedefrag yes` | that asks for a compact pool |
 
 use crate::command::headroom;
@@ -66,10 +66,12 @@ impl Placement {
         };
         let limits = [memory.maxmemory.saturating_add(excess), memory_max / 4 * 3];
         let limits = limits.into_iter().filter(|bytes| *bytes != 0);
-        let bytes_max = limits.fold(usage.used + usage.used / 2, u64::min);
+        let percent = u64::from(node.config.added().load().pool.pool_spare_percent);
+        let spare = usage.used.saturating_sub(keyspace.ring_bytes()) / 100 * percent;
+        let bytes_max = limits.fold(usage.used + spare, u64::min);
         // The pool ends a little above the limit. Far above it, data have gone or a limit was lowered, and the gaps are waste.
         let is_within = usage.pages < bytes_max + bytes_max / 8;
-        let is_on = helps && is_within && !memory.activedefrag;
+        let is_on = helps && is_within && spare > 0 && !memory.activedefrag;
         keyspace.place_together(if is_on { bytes_max } else { 0 });
     }
 }

@@ -17,8 +17,13 @@ pub(super) fn cache(page: &mut Exposition, node: &Node) {
             counts.strings as f64,
         ),
         (
+            "eagledb_compression_collections",
+            "Collections and JSON documents that are compressed.",
+            counts.collections as f64,
+        ),
+        (
             "eagledb_compression_saved_bytes",
-            "Bytes by which compression has shortened them.",
+            "Bytes by which compression has shortened values.",
             counts.saved_bytes as f64,
         ),
     ] {

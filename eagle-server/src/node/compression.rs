@@ -1,16 +1,16 @@
-//! Decides when a write compresses its string at once, instead of leaving that to the background thread.
+//! Decides when a write compresses its value at once, instead of leaving that to the background thread, and when it waits for that thread.
 
-use super::Node;
+use super::{Node, unix_ms};
 use eagle_base::config::topic::StringCompression;
 use eagle_core::store::{AtOnce, Compressor};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// A replica compresses strings as it writes them if its data exceeds `maxmemory` by 1/`REPLICATED_EXCESS_SHARE`. A smaller excess is
+/// A replica compresses values as it writes them if its data exceeds `maxmemory` by 1/`REPLICATED_EXCESS_SHARE`. A smaller excess is
 /// normal, because the compressor threads of the primary and the replica run at different times.
 const REPLICATED_EXCESS_SHARE: u64 = 8;
 
-/// RESTORE and slot imports compress their strings at once when the data takes 1/`RESTORED_SHARE` of the available room. The reason is that
+/// RESTORE and slot imports compress their values at once when the data takes 1/`RESTORED_SHARE` of the available room. The reason is that
 /// they can add keys faster than the background thread compresses them.
 const RESTORED_SHARE: u64 = 8;
 
@@ -18,28 +18,119 @@ const RESTORED_SHARE: u64 = 8;
 /// RESTORE waits for the attempt.
 const TRAINING_STEP_BYTES: u64 = 256 << 10;
 
-/// A node's state for compressing strings as they are written.
+/// A write that exceeds `maxmemory` waits for the compressor, as long as that has saved memory within this time.
+const PATIENCE_MS: u64 = 5000;
+
+/// If the compressor could not make room, writes do not wait for it again until 1/`NEWS_SHARE` of `maxmemory` has been written or freed.
+const NEWS_SHARE: u64 = 256;
+
+/// The values of `string-compression` and `compression`.
+type Modes = (StringCompression, StringCompression);
+
+/// A node's state for compressing values as they are written.
 #[derive(Default)]
 pub(crate) struct InlineCompression {
-    /// Strings from a primary are compressed as they are written if the data is larger than this many bytes. The value 0 means never.
+    /// The values of the last CONFIG SET, if there was one.
+    modes: Mutex<Option<Modes>>,
+    /// Values from a primary are compressed as they are written if the data is larger than this many bytes. The value 0 means never.
     replicated_above: AtomicU64,
-    /// Strings from RESTORE and slot imports are compressed as they are written if the data is larger than this. The value 0 means never.
+    /// Values from RESTORE and slot imports are compressed as they are written if the data is larger than this. The value 0 means never.
     restored_above: AtomicU64,
+    /// The same for the values of clients. This limits the growth by commands that `maxmemory` does not refuse, such as HDEL.
+    written_above: AtomicU64,
     restored_bytes: AtomicU64,
+    /// The Unix time in milliseconds until which writes wait for the compressor, or 0 if none has asked for it.
+    awaited_until_ms: AtomicU64,
+    /// Writes do not ask for the compressor before [`Node::pool_traffic`] has reached this value.
+    spent_until_bytes: AtomicU64,
     /// A thread holds this lock while it may train a compression dictionary.
     pub training: Mutex<()>,
 }
 
 impl Node {
-    /// Whether memory is so short that the strings from a primary are compressed as they are written.
+    /// Whether memory is so short that the values from a primary are compressed as they are written.
     #[inline]
     pub(crate) fn compresses_replicated(&self) -> bool {
         self.has_more_data_than(&self.services().compression.replicated_above)
     }
 
-    /// Whether the strings of RESTORE and of a slot import are compressed as they are written.
+    /// Whether the values of RESTORE and of a slot import are compressed as they are written.
     pub(crate) fn compresses_restored(&self) -> bool {
         self.has_more_data_than(&self.services().compression.restored_above)
+    }
+
+    /// Whether the values of clients are compressed as they are written.
+    #[inline]
+    pub(crate) fn compresses_written(&self) -> bool {
+        self.has_more_data_than(&self.services().compression.written_above)
+    }
+
+    /// The total number of bytes that have ever been allocated in the pool, plus those that have been freed.
+    pub(crate) fn pool_traffic(&self) -> u64 {
+        let keyspace = &self.keyspace;
+        keyspace.used_bytes() + 2 * (keyspace.released_bytes() + keyspace.usage().retired)
+    }
+
+    /// The bytes that the pool's blocks would take without compression. A snapshot may be that large.
+    pub(crate) fn plain_bytes(&self) -> u64 {
+        self.keyspace.used_bytes() + self.keyspace.compression_counts().saved_bytes
+    }
+
+    /// Whether the compressor must not walk over the keys now.
+    pub(crate) fn holds_compressor(&self) -> bool {
+        // The saved access times are stored by each key's location in the pool, and compression would move the keys.
+        self.pressure.awaits_access_times.load(Relaxed)
+            || self.loading.current().is_some()
+            || self.is_damaged()
+            || self.cron_paused.load(Relaxed)
+    }
+
+    /// Whether a write for which `maxmemory` has no room should wait, because the compressor may still make room. Asks it to do so.
+    #[cold]
+    pub(crate) fn awaits_compressor(&self) -> bool {
+        let (state, now_ms) = (&self.services().compression, unix_ms());
+        if self.config.added().load().memory.string_compression != StringCompression::Yes
+            || self.holds_compressor()
+            || self.keyspace.is_paging()
+            || self.pool_traffic() < state.spent_until_bytes.load(Relaxed)
+        {
+            return false;
+        }
+        match (state.awaited_until_ms).compare_exchange(0, now_ms + PATIENCE_MS, Relaxed, Relaxed) {
+            Ok(_) => {
+                self.wake_background();
+                true
+            }
+            Err(until_ms) => now_ms < until_ms,
+        }
+    }
+
+    /// Whether writes have asked the compressor for room.
+    pub(crate) fn is_compressor_awaited(&self) -> bool {
+        self.services().compression.awaited_until_ms.load(Relaxed) != 0
+    }
+
+    /// Lets the writes that have asked for room wait longer.
+    pub(crate) fn note_compressor_gain(&self) {
+        let later = |until_ms| (until_ms != 0).then(|| unix_ms() + PATIENCE_MS);
+        let _ = (self.services().compression.awaited_until_ms).try_update(Relaxed, Relaxed, later);
+    }
+
+    /// Ends a walk that writes have asked for. `traffic` is the [traffic](Node::pool_traffic) before the walk, plus that of the walk itself.
+    pub(crate) fn end_awaited_walk(&self, traffic: u64, has_left_work: bool) {
+        let (state, maxmemory) = (
+            &self.services().compression,
+            self.config.load().memory.maxmemory,
+        );
+        if self.bounded_bytes() > maxmemory {
+            if has_left_work && unix_ms() < state.awaited_until_ms.load(Relaxed) {
+                return;
+            }
+            state
+                .spent_until_bytes
+                .store(traffic + maxmemory / NEWS_SHARE, Relaxed);
+        }
+        state.awaited_until_ms.store(0, Relaxed);
     }
 
     #[inline]
@@ -48,7 +139,7 @@ impl Node {
         bytes != 0 && self.data_bytes() > bytes
     }
 
-    /// Whether a RESTORE of `bytes` should wait for [`Node::train_dictionary`]. Without a dictionary, its strings may not fit.
+    /// Whether a RESTORE of `bytes` should wait for [`Node::train_dictionary`]. Without a dictionary, its values may not fit.
     pub(crate) fn restore_needs_training(&self, bytes: u64) -> bool {
         if !self.compresses_restored() || self.keyspace.compression_counts().dictionaries > 0 {
             return false;
@@ -65,25 +156,29 @@ impl Node {
         Compressor::train(&self.keyspace);
     }
 
-    /// Applies the directive `string-compression`. Call this when a load of data has begun or ended, and periodically.
+    /// Applies the directives for compression, and returns the value of `string-compression`. Call this when a load of data has begun or ended, and periodically.
     ///
-    /// With `string-compression yes`, a write normally leaves compression to the background thread. It compresses its string at once in two
+    /// With `yes`, a write normally leaves compression to the background thread. It compresses its value at once in two
     /// cases:
     ///
-    /// - During a load. The background thread does not run then, and the uncompressed strings may not fit.
+    /// - During a load. The background thread does not run then, and the uncompressed values may not fit.
     /// - If the pool is larger than memory. The background thread rarely scans such a pool.
     pub(crate) fn follow_compression(&self) -> StringCompression {
-        self.apply_compression(|| self.config.added().load().memory.string_compression)
+        self.apply_compression(None)
     }
 
-    /// Applies a value of `string-compression` that may not be in the configuration yet.
-    pub(crate) fn apply_compression(
-        &self,
-        mode: impl FnOnce() -> StringCompression,
-    ) -> StringCompression {
-        /// This lock keeps a thread from overwriting a newer compression setting with an older one.
-        static CHOICE: Mutex<()> = Mutex::new(());
-        let (_choice, mode) = (CHOICE.lock(), mode());
+    /// Like [`Node::follow_compression`], with `new` values of `string-compression` and `compression` that are not in the configuration yet.
+    pub(crate) fn apply_compression(&self, new: Option<Modes>) -> StringCompression {
+        // The lock is held to the end, so that no thread overwrites a newer setting with an older one.
+        let mut modes = self.services().compression.modes.lock();
+        *modes = new.or(*modes);
+        let (mode, of_all) = modes.unwrap_or_else(|| {
+            let memory = &self.config.added().load().memory;
+            (memory.string_compression, memory.compression)
+        });
+        let is_on = |mode| matches!(mode, StringCompression::Yes | StringCompression::All);
+        self.keyspace
+            .compress_collections(is_on(mode) && is_on(of_all));
         self.keyspace.compress_at_once(match mode {
             StringCompression::All => AtOnce::All,
             StringCompression::Yes if self.loading.current().is_some() => AtOnce::Loaded,
@@ -91,10 +186,14 @@ impl Node {
             _ => AtOnce::Nothing,
         });
         let pool_bytes = self.keyspace.headroom().ceiling / 4 * 3;
-        let maxmemory = match self.config.load().memory.maxmemory {
+        let limit = self.config.load().memory.maxmemory;
+        let maxmemory = match limit {
             0 => pool_bytes,
             bytes => bytes.min(pool_bytes),
         };
+        // `string-compression` alone compresses a load from its start.
+        let starts_plain = is_on(of_all) && !self.keyspace.is_paging();
+        (self.keyspace).compress_loaded_above(u64::from(starts_plain) * maxmemory / RESTORED_SHARE);
         let state = &self.services().compression;
         for (above, bytes) in [
             (
@@ -102,6 +201,10 @@ impl Node {
                 pool_bytes.min(maxmemory + maxmemory / REPLICATED_EXCESS_SHARE),
             ),
             (&state.restored_above, maxmemory / RESTORED_SHARE),
+            (
+                &state.written_above,
+                limit.saturating_add(limit / REPLICATED_EXCESS_SHARE),
+            ),
         ] {
             above.store(
                 if mode == StringCompression::Yes {

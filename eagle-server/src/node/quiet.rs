@@ -49,11 +49,21 @@ impl Node {
         std::thread::park_timeout(self.pause_for(period, is_needed));
     }
 
+    /// Ends the rest of all background threads.
+    pub(crate) fn wake_background(&self) {
+        self.services()
+            .quiet
+            .threads
+            .lock()
+            .iter()
+            .for_each(Thread::unpark);
+    }
+
     /// Sets the level. A change to a busier level wakes all background threads.
     pub(crate) fn set_level(&self, level: Level) {
         let quiet = &self.services().quiet;
         if quiet.level.swap(level as u8, Relaxed) > level as u8 {
-            quiet.threads.lock().iter().for_each(Thread::unpark);
+            self.wake_background();
             self.pressure.call();
             self.cluster.iter().for_each(|cluster| cluster.jobs.wake());
         }

@@ -102,15 +102,19 @@ fn follow_compression(node: &Arc<Node>) {
     node.follow_compression();
     let weak = Arc::downgrade(node);
     node.config
-        .on_apply_added(&["string-compression"], move |change| {
-            if let Some(node) = weak.upgrade() {
-                node.apply_compression(|| change.new.added.memory.string_compression);
-                node.services()
-                    .quiet
-                    .threads
-                    .lock()
+        .on_apply_added(&["compression", "string-compression"], move |change| {
+            let memory = &mut change.new.added.memory;
+            if !change.is_undo
+                && change
+                    .directives
                     .iter()
-                    .for_each(std::thread::Thread::unpark);
+                    .all(|it| it.name != "string-compression")
+            {
+                memory.string_compression = memory.compression;
+            }
+            if let Some(node) = weak.upgrade() {
+                node.apply_compression(Some((memory.string_compression, memory.compression)));
+                node.wake_background();
             }
             Ok(())
         });

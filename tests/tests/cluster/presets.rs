@@ -84,7 +84,7 @@ fn the_harness_overrides_no_default_of_a_preset() {
         let launched = preset::eagledb().cluster_node(5000).start();
         let expected = match preset {
             Preset::None => ["redis-7.0", "no", "no", "no"],
-            Preset::Durable => ["redis-8.8", "yes", "yes", "no"],
+            Preset::Durable => ["redis-8.8", "yes", "yes", "yes"],
             Preset::Cache => ["redis-8.8", "no", "no", "yes"],
         };
         let saves = [launched.port(), reader.ports[0].number()].map(|port| {

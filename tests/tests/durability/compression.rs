@@ -13,7 +13,7 @@ use eagledb_tests::server::check_pool;
 use eagledb_tests::{Client, Cluster, Launch, Server, admin, preset, wait_until};
 
 /// The offset of the layout version in the pool file.
-const LAYOUT_AT: usize = 12288;
+pub(super) const LAYOUT_AT: usize = 12288;
 /// The offset in the pool file of the pointer to the first copy of the first compression dictionary.
 const COPY_AT: usize = LAYOUT_AT + 1680;
 
@@ -22,7 +22,7 @@ fn launch(mode: &str) -> Launch {
 }
 
 /// Returns about 500 bytes of JSON. The field names depend on `kind`, and the values on `number`.
-fn record(kind: u64, number: u64) -> String {
+pub(super) fn record(kind: u64, number: u64) -> String {
     let mix = |seed: u64| seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let field = |at| format!("\"{:x}\":{}", mix(100 * kind + at), mix(number * at) >> 50);
     format!("{{{}}}", Vec::from_iter((1..=20).map(field)).join(","))
@@ -36,7 +36,7 @@ pub(super) fn filler(part: &str, number: usize, len: usize) -> String {
         let bytes = (0..1 << 17).flat_map(|at| hash(at).to_le_bytes());
         bytes.map(|byte| char::from(b'(' + byte % 86)).collect()
     });
-    match std::env::var("EAGLEDB_ARGS").is_ok_and(|args| args.contains("string-compression")) {
+    match std::env::var("EAGLEDB_ARGS").is_ok_and(|args| args.contains("compression")) {
         true => part.to_owned() + &NOISE[number * len % (NOISE.len() - len)..][part.len()..len],
         false => part.repeat(len / part.len()),
     }
@@ -49,11 +49,11 @@ fn write(client: &mut Client, kind: u64, numbers: Range<u64>) {
     }
 }
 
-fn wait_figure(client: &mut Client, name: &str, holds: impl Fn(u64) -> bool) {
+pub(super) fn wait_figure(client: &mut Client, name: &str, holds: impl Fn(u64) -> bool) {
     wait_until(name, LONG, || holds(number(client, name)));
 }
 
-fn word_at(server: &Server, at: usize) -> u64 {
+pub(super) fn word_at(server: &Server, at: usize) -> u64 {
     use std::os::unix::fs::FileExt;
     let (file, mut word) = (
         fs::File::open(server.dir().join("eagle.pool")).unwrap(),
@@ -94,13 +94,13 @@ fn cold_strings_shrink_unnoticed_and_there_is_a_way_back() {
     assert!(!call(&mut watcher, "EXEC").is_nil());
     assert_eq!(word_at(server, LAYOUT_AT), 9);
 
-    assert!(call(&mut client, "MEMORY USAGE k7").int() < 300);
+    assert!(call(&mut client, "DEBUG STORED-BYTES k7").int() < 300);
     wait_until("a hot string to be expanded", LONG, || {
         assert_eq!(
             client.pipeline(&vec![vec!["GET", "k7"]; 50])[0].text(),
             record(0, 7)
         );
-        call(&mut client, "MEMORY USAGE k7").int() > 450
+        call(&mut client, "DEBUG STORED-BYTES k7").int() > 450
     });
 
     server.kill9();
@@ -168,8 +168,8 @@ fn with_enough_memory_no_writer_compresses() {
         .assert_ok();
     assert_same(&primary, &replica);
     for client in &mut clients {
-        assert!(call(client, "MEMORY USAGE restored").int() > 1800);
-        assert!(call(client, "MEMORY USAGE set").int() > 1800);
+        assert!(call(client, "DEBUG STORED-BYTES restored").int() > 1800);
+        assert!(call(client, "DEBUG STORED-BYTES set").int() > 1800);
     }
 }
 
@@ -183,8 +183,8 @@ fn with_little_memory_restore_compresses_only_its_own_string() {
     client
         .call(&["SET", "set", &record(0, 1).repeat(4)])
         .assert_ok();
-    assert!(call(client, "MEMORY USAGE restored").int() < 1000);
-    assert!(call(client, "MEMORY USAGE set").int() > 1800);
+    assert!(call(client, "DEBUG STORED-BYTES restored").int() < 1000);
+    assert!(call(client, "DEBUG STORED-BYTES set").int() > 1800);
 }
 
 fn restore(client: &mut Client, key: &str, value: &str) {
@@ -278,7 +278,7 @@ fn a_load_compresses_appended_strings_even_without_maxmemory() {
     assert!(server.stop().success());
     fs::remove_file(server.dir().join("eagle.pool")).unwrap();
     server.start();
-    assert!(call(&mut server.client(), "MEMORY USAGE k").int() < 1000);
+    assert!(call(&mut server.client(), "DEBUG STORED-BYTES k").int() < 1000);
 }
 
 #[test]
@@ -302,7 +302,7 @@ fn the_target_of_a_move_compresses_as_it_writes_if_it_has_little_memory() {
     wait_until("the move", LONG, || {
         call(&mut target, "EXISTS bar").error().is_none()
     });
-    assert!(call(&mut target, "MEMORY USAGE bar").int() < 1000);
+    assert!(call(&mut target, "DEBUG STORED-BYTES bar").int() < 1000);
 }
 
 #[test]
@@ -328,6 +328,21 @@ fn a_move_to_a_server_without_compression_counts_the_plain_size() {
         .success();
         assert_eq!(said.contains("may evict keys"), is_short, "{said}");
     }
+    let old = Launch::redis()
+        .option("list-compress-depth", "1")
+        .option("repl-diskless-sync-delay", "0")
+        .start();
+    let new = preset::eagledb().start();
+    let said = admin::run(&[
+        "move",
+        "--from",
+        &old.address(),
+        "--to",
+        &new.address(),
+        "--check",
+    ])
+    .success();
+    assert!(said.contains("compresses long lists"), "{said}");
 }
 
 #[test]
@@ -340,7 +355,7 @@ fn data_of_another_kind_get_another_dictionary() {
         LONG,
         || {
             write(&mut client, 1, 0..5000);
-            call(&mut client, "MEMORY USAGE k7").int() < 200 && word_at(&server, COPY_AT) == 0
+            call(&mut client, "DEBUG STORED-BYTES k7").int() < 200 && word_at(&server, COPY_AT) == 0
         },
     );
     call(&mut client, "FLUSHALL ASYNC").assert_ok();

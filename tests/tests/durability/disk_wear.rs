@@ -77,23 +77,34 @@ fn a_read_changes_no_byte_of_the_pool() {
     assert_ne!(client.info("pool_clock_bytes"), "0");
 }
 
-#[test]
-fn a_cache_spends_at_most_a_tenth_on_spare_space() {
+/// Writes 62 MB, and overwrites 30 % of the keys, spread evenly. That leaves gaps all over the pool, but replaces less than a third of it.
+/// Returns the MiB of the pool's pages that have data.
+fn pages_after_overwrites(launch: Launch) -> u64 {
     const KEYS: usize = 55_000;
-    let server = Launch::eagledb()
-        .option("maxmemory", "64mb")
-        .option("maxmemory-policy", "allkeys-lru")
-        .start();
+    let server = launch.start();
     let mut client = server.client();
     let value = "v".repeat(1100);
-    // Overwrite 30 % of the keys, spread evenly. That leaves gaps all over the pool, but replaces less than a third of it.
     let overwritten = (0..KEYS * 3 / 10).map(|number| number * 7919 % KEYS);
     let keys = Vec::from_iter((0..KEYS).chain(overwritten).map(|key| key.to_string()));
     for keys in keys.chunks(10) {
-        let requests = Vec::from_iter(keys.iter().map(|key| vec!["SET", key, &value]));
-        let replies = client.pipeline(&requests);
-        assert!(replies.iter().all(|reply| reply.error().is_none()));
+        client.run_all(&Vec::from_iter(
+            keys.iter().map(|key| vec!["SET", key, &value]),
+        ));
     }
-    let pages: u64 = client.info("allocator_active").parse().unwrap();
-    assert!(pages < 73 << 20, "{pages}");
+    client.info("allocator_active").parse::<u64>().unwrap() >> 20
+}
+
+#[test]
+fn spare_space_is_at_most_a_tenth_by_default() {
+    let pages = pages_after_overwrites(Launch::eagledb());
+    assert!(pages < 72, "{pages}");
+}
+
+#[test]
+fn a_cache_spends_at_most_a_twentieth_on_spare_space() {
+    let launch = Launch::eagledb()
+        .option("pool-spare-percent", "50")
+        .option("maxmemory", "64mb");
+    let pages = pages_after_overwrites(launch.option("maxmemory-policy", "allkeys-lru"));
+    assert!(pages < 70, "{pages}");
 }

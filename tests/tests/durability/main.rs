@@ -17,6 +17,7 @@ mod budget;
 mod busy_machine;
 mod chance;
 mod comparisons;
+mod compressed_collections;
 mod compression;
 mod copied_pools;
 mod damaged_append_only;

@@ -202,9 +202,64 @@ impl Blob {
         reader.bytes(self.key_at + self.key_len as u64, self.value_len)
     }
 
-    /// Returns the value of this entry if that value is a compressed string, and `None` otherwise.
+    /// Returns the value of this entry if it is compressed. An extended value's subtype is not part of the result.
     #[inline]
     pub(in crate::store) fn compressed<'a>(&self, reader: &Reader<'a>) -> Option<Compressed<'a>> {
+        (self.compressed_string(reader)).or_else(|| self.compressed_collection(reader))
+    }
+
+    /// Like [`Blob::compressed`], for all types but strings.
+    #[inline]
+    pub(in crate::store) fn compressed_collection<'a>(
+        &self,
+        reader: &Reader<'a>,
+    ) -> Option<Compressed<'a>> {
+        self.is_compressed_collection()
+            .then(|| Compressed(self.body(reader)))
+    }
+
+    #[inline]
+    pub(in crate::store) fn is_compressed_collection(&self) -> bool {
+        (self.header >> 27) as u8 & 7 <= Encoding::COMPRESSED_INTSET.code()
+            && self.code() != TypeCode::String
+    }
+
+    /// The stored value, without the subtype of an extended one.
+    #[inline]
+    pub(in crate::store) fn body<'a>(&self, reader: &Reader<'a>) -> &'a [u8] {
+        &self.value(reader)[usize::from(self.code() == TypeCode::Extended)..]
+    }
+
+    /// The [body](Blob::body) of a packed collection, which is decompressed if necessary.
+    #[inline]
+    pub(in crate::store) fn packed<'a>(&self, reader: &Reader<'a>) -> &'a [u8] {
+        let body = self.body(reader);
+        match self.is_compressed_collection() {
+            true => reader.expanded(Compressed(body)),
+            false => body,
+        }
+    }
+
+    /// The encoding that the value has when it is not compressed.
+    #[inline]
+    pub(in crate::store) fn plain_encoding(&self) -> Encoding {
+        match (self.code(), self.encoding()) {
+            (TypeCode::String, Encoding::COMPRESSED_RAW) => Encoding::Raw,
+            (TypeCode::String, Encoding::COMPRESSED_EMBSTR) => Encoding::Embstr,
+            (TypeCode::String, encoding) => encoding,
+            (TypeCode::Hash, Encoding::COMPRESSED_TABLE) => Encoding::Hashtable,
+            (_, Encoding::COMPRESSED_PACKED) => Encoding::Listpack,
+            (_, Encoding::COMPRESSED_INTSET) => Encoding::Intset,
+            (_, encoding) => encoding,
+        }
+    }
+
+    /// Like [`Blob::compressed`], for strings only.
+    #[inline]
+    pub(in crate::store) fn compressed_string<'a>(
+        &self,
+        reader: &Reader<'a>,
+    ) -> Option<Compressed<'a>> {
         let is_one = self.code() == TypeCode::String
             && matches!(
                 self.encoding(),
@@ -365,12 +420,8 @@ pub(in crate::store) fn entry_of<'a>(
             TypeCode::Extended => Encoding::Raw,
             // `OBJECT ENCODING` shows every list as a quicklist.
             TypeCode::List => Encoding::Quicklist,
-            TypeCode::String => match blob.encoding() {
-                Encoding::Chunked | Encoding::COMPRESSED_RAW => Encoding::Raw,
-                Encoding::COMPRESSED_EMBSTR => Encoding::Embstr,
-                encoding => encoding,
-            },
-            _ => match blob.encoding() {
+            _ => match blob.plain_encoding() {
+                Encoding::Chunked => Encoding::Raw,
                 Encoding::HashtableEx => Encoding::Hashtable,
                 encoding => encoding,
             },
@@ -423,6 +474,13 @@ pub(in crate::store) struct Draft<'d> {
 }
 
 impl Draft<'_> {
+    /// The length of the blob for a value that is no integer.
+    pub(in crate::store) fn bytes_for(key_len: usize, value_len: usize, has_ttl: bool) -> usize {
+        let wide = key_len > KEY_NARROW_MAX || value_len > VALUE_NARROW_MAX;
+        let room = has_ttl || value_len >= ROOM_VALUE_MIN;
+        8 * (1 + usize::from(wide) + usize::from(room)) + key_len + value_len
+    }
+
     /// Writes the blob to a fresh block and makes the record for it.
     #[inline]
     pub(in crate::store) fn write(

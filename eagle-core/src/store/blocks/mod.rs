@@ -1,9 +1,11 @@
 //! Blocks of the pool: reading and writing them, and the blob, a key with its value in one block.
 
 mod blob;
+mod expansion;
 mod reader;
 mod writer;
 
 pub(super) use blob::{Blob, Draft, HAS_TTL, entry_of, has_ttl, write_lean};
+pub(super) use expansion::Dictionaries;
 pub(super) use reader::{Pending, Reader};
 pub(super) use writer::{PoolWriter, WriterState};

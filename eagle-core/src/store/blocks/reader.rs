@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::atomic::AtomicU64;
 
-use super::blob::Blob;
+use super::{Blob, Dictionaries};
 use crate::pmem::{Offset, Pool};
 use crate::store::dash::Words;
 use crate::store::dash::hash::{Hash, KeyHasher};
@@ -46,6 +46,7 @@ pub(in crate::store) struct Reader<'a> {
     pub(in crate::store) pool: &'a Pool,
     pub(in crate::store) guard: &'a Guard,
     pub(in crate::store) hasher: &'a KeyHasher,
+    pub(in crate::store) dictionaries: &'a Dictionaries,
     pub(in crate::store) pending: Pending,
 }
 

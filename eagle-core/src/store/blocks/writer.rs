@@ -43,7 +43,7 @@ pub(in crate::store) struct WriterState<'a> {
     /// True if this transaction may have changed the words in the root area that describe the compression dictionaries. No other
     /// transaction may then write those words, because this transaction's undo log may cover them.
     pub(in crate::store) has_dictionary_words: bool,
-    /// The total size in bytes of the compressed strings that this transaction has decompressed in order to change them.
+    /// The total size in bytes of the compressed values that this transaction has decompressed in order to change them.
     pub(in crate::store) expanded_bytes: u64,
 }
 
@@ -68,6 +68,7 @@ pub(in crate::store) struct PoolWriter<'w, 'a> {
     pub(in crate::store) pool: &'a Pool,
     pub(in crate::store) guard: &'a Guard,
     pub(in crate::store) hasher: &'a KeyHasher,
+    pub(in crate::store) dictionaries: &'a super::Dictionaries,
 }
 
 impl<'a> PoolWriter<'_, 'a> {
@@ -78,6 +79,7 @@ impl<'a> PoolWriter<'_, 'a> {
             pool: self.pool,
             guard: self.guard,
             hasher: self.hasher,
+            dictionaries: self.dictionaries,
             pending: self.state.pending,
         }
     }

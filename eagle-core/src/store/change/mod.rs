@@ -4,6 +4,7 @@
 //! The order of a change is fixed: first what may fail for lack of space (blobs), then counters and trash links, then
 //! the table, whose publish is the last store, then the frees.
 
+pub(super) mod compressed;
 mod dues;
 pub(super) mod notes;
 mod outsiders;
@@ -55,7 +56,7 @@ pub(super) struct Change<'v, 'a> {
     pub(super) row: &'v Cell<&'a [HashedKey<'a>]>,
     pub(super) trash: &'v mut Option<(usize, MutexGuard<'a, ()>)>,
     pub(super) trash_list: usize,
-    /// True if the view that makes this change compresses strings as it writes them.
+    /// True if the view that makes this change compresses values as it writes them.
     pub(super) compresses: bool,
 }
 
@@ -145,6 +146,9 @@ impl<'a> Change<'_, 'a> {
             key: place.key,
             value,
         };
+        if code != TypeCode::String && self.meets_compression(place) {
+            return self.put_collection(place, &draft);
+        }
         self.put(place, &draft, Contents::Discard)
     }
 

@@ -135,6 +135,35 @@ impl Image {
     /// Lays the batch out in a node of this form at `depth`; `None` if it does not fit. The batch was
     /// [prepared](Batch::prepare) for `depth` and `base`.
     pub(super) fn build(batch: &Batch, form: Form, depth: u32, base: u32) -> Option<Image> {
+        Image::build_by(batch, form, depth, base, |native, next, used, _| {
+            Some(if used[next] < used[native] {
+                next
+            } else {
+                native
+            })
+        })
+    }
+
+    /// Like [`Image::build`] at depth zero, such that a walk meets the records in the order of the batch. Each record takes the first
+    /// bucket that allows this. So the layout is found whenever there is one.
+    pub(super) fn build_in_order(batch: &Batch, form: Form, base: u32) -> Option<Image> {
+        let mut last = 0;
+        Image::build_by(batch, form, 0, base, |native, next, used, used_max| {
+            let is_open = |bucket: &usize| *bucket >= last && used[*bucket] < used_max;
+            last = [native, next].into_iter().filter(is_open).min()?;
+            Some(last)
+        })
+    }
+
+    /// `choose` picks one of a record's two buckets. It also gets the number of records in each bucket, and the most that fit.
+    #[inline]
+    fn build_by(
+        batch: &Batch,
+        form: Form,
+        depth: u32,
+        base: u32,
+        mut choose: impl FnMut(usize, usize, &[u32], u32) -> Option<usize>,
+    ) -> Option<Image> {
         let (shape, log2) = match form {
             Form::Small => (Shape::Small, 0),
             Form::Medium => (Shape::Medium, 0),
@@ -151,10 +180,11 @@ impl Image {
         for item in &batch.items {
             let native = home(item.position, depth, log2) as usize;
             let next = (native + 1) & (buckets - 1);
-            let (target, which) = if used[next] < used[native] {
-                (next, Which::Foreign)
+            let target = choose(native, next, &used, shape.records())?;
+            let which = if target == native {
+                Which::Native
             } else {
-                (native, Which::Native)
+                Which::Foreign
             };
             if used[target] == shape.records() {
                 return None;

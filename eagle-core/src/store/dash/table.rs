@@ -293,16 +293,43 @@ pub(crate) fn build<M: WordsMut>(
     lay_out(words, batch)
 }
 
+/// Like [`build`], such that a walk meets the records in this order, if [that is possible](can_have_order).
+pub(crate) fn build_in_order<M: WordsMut>(
+    words: &mut M,
+    records: impl Iterator<Item = (Hash, Record)>,
+) -> Result<NodeRef, StoreError> {
+    let mut batch = Batch::new();
+    records.for_each(|(hash, record)| batch.push(hash, record));
+    match image_in_order(&batch) {
+        Some((form, image)) => Ok(NodeRef::node(words.alloc_words(image.words())?, form, 0, 0)),
+        None => lay_out(words, batch),
+    }
+}
+
+/// Whether a table can have records with these hashes in this order. That holds for the order of each table that is no directory.
+pub(crate) fn can_have_order(hashes: impl Iterator<Item = Hash>) -> bool {
+    let mut batch = Batch::new();
+    hashes.for_each(|hash| batch.push(hash, Record::from_raw(0)));
+    image_in_order(&batch).is_some()
+}
+
+fn image_in_order(batch: &Batch) -> Option<(Form, Image)> {
+    rungs().find_map(|form| Some((form, Image::build_in_order(batch, form, 0)?)))
+}
+
+/// The forms of a node with records, from the smallest to the largest.
+fn rungs() -> impl Iterator<Item = Form> {
+    let buckets = (0..=SEGMENT_LOG2).map(|log2| Form::Buckets { log2 });
+    [Form::Small, Form::Medium].into_iter().chain(buckets)
+}
+
 /// The smallest node that takes the batch, or a directory, in fresh memory.
 fn lay_out<M: WordsMut>(words: &mut M, mut batch: Batch) -> Result<NodeRef, StoreError> {
     if batch.len() == 0 {
         return Ok(NodeRef::EMPTY);
     }
     let base = batch.prepare(words, 0);
-    let rungs = [Form::Small, Form::Medium]
-        .into_iter()
-        .chain((0..=SEGMENT_LOG2).map(|log2| Form::Buckets { log2 }));
-    for form in rungs {
+    for form in rungs() {
         if let Some(image) = Image::build(&batch, form, 0, base) {
             let at = words.alloc_words(image.words())?;
             return Ok(NodeRef::node(at, form, 0, base));

@@ -1,4 +1,4 @@
-//! The format of a compressed string. It consists of the number of its dictionary, its uncompressed length, and the blocks of a zstd frame.
+//! The format of a compressed value. It consists of the number of its dictionary, its uncompressed length, and the blocks of a zstd frame.
 
 use parking_lot::Mutex;
 use std::cell::RefCell;
@@ -7,6 +7,9 @@ use zstd::zstd_safe::{self, CCtx, CDict, DCtx, DDict};
 
 /// Strings longer than this are not compressed, because reading any part of a compressed string requires decompressing all of it.
 pub(in crate::store) const PLAIN_BYTES_MAX: usize = 128 << 10;
+
+/// The same for a collection, of which most commands read only one element.
+pub(in crate::store) const COLLECTION_BYTES_MAX: usize = 16 << 10;
 
 const LEVEL: i32 = 3;
 
@@ -122,19 +125,38 @@ fn header_bytes(descriptor: u8) -> usize {
     5 + window + [0, 1, 2, 4][bits & 3] + [1 - window, 2, 4, 8][bits >> 6]
 }
 
-/// A quick test of whether compression is worth trying. Returns true if the length of the string is within the limits, and the bytes in its
-/// middle do not look random.
-pub(in crate::store) fn may_shrink(plain: &[u8]) -> bool {
-    const LOOKED_AT: usize = 64;
-    /// The sample looks random if it has more distinct byte values than this. In 64 bytes, random data have about 57 distinct values,
-    /// base64 has 41, and text about 25.
-    const DIFFERENT_MAX: u32 = 48;
-    if !(LOOKED_AT..=PLAIN_BYTES_MAX).contains(&plain.len()) {
-        return false;
+/// The kinds of bytes that are compressed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::store) enum Content {
+    String,
+    /// A packed collection or JSON document.
+    Packed,
+    /// The fields of a hash that is a table, in the format of a packed hash.
+    Table,
+}
+
+impl Content {
+    /// A quick test of whether compression is worth trying: the length is within the limits, and a sample does not look random. A string
+    /// has one sample. A collection has three, as one of its elements may be random. A table always gains by being packed.
+    pub(in crate::store) fn may_shrink(self, plain: &[u8]) -> bool {
+        const SAMPLE_BYTES: usize = 64;
+        /// A sample looks random if it has more distinct byte values than this. In 64 bytes, random data have about 57 distinct values,
+        /// base64 has 41, and text about 25.
+        const DIFFERENT_MAX: u32 = 48;
+        let Some(last) = plain.len().checked_sub(SAMPLE_BYTES) else {
+            return self == Content::Table;
+        };
+        let has_pattern = |at: usize| {
+            let mut seen = [0u64; 4];
+            for byte in &plain[at..][..SAMPLE_BYTES] {
+                seen[usize::from(byte >> 6)] |= 1 << (byte & 63);
+            }
+            seen.iter().map(|word| word.count_ones()).sum::<u32>() <= DIFFERENT_MAX
+        };
+        match self {
+            Content::String => plain.len() <= PLAIN_BYTES_MAX && has_pattern(last / 2),
+            Content::Packed => [0, last / 2, last].into_iter().any(has_pattern),
+            Content::Table => true,
+        }
     }
-    let mut seen = [0u64; 4];
-    for byte in &plain[(plain.len() - LOOKED_AT) / 2..][..LOOKED_AT] {
-        seen[usize::from(byte >> 6)] |= 1 << (byte & 63);
-    }
-    seen.iter().map(|word| word.count_ones()).sum::<u32>() <= DIFFERENT_MAX
 }

@@ -93,8 +93,8 @@ impl Change<'_, '_> {
         Ok(true)
     }
 
-    /// If `blob` holds a compressed string, marks the string's dictionary as used. Call this when a string moves to another key. Otherwise
-    /// the compressor's walk could miss the string, and remove its dictionary.
+    /// If `blob` holds a compressed value, marks the value's dictionary as used. Call this when a value moves to another key. Otherwise
+    /// the compressor's walk could miss the value, and remove its dictionary.
     fn note_placed(&self, blob: &Blob) {
         if let Some(string) = blob.compressed(&self.writer.reader()) {
             self.keyspace.compression.note_placed(string);

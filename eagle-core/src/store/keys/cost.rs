@@ -5,7 +5,7 @@
 
 use crate::pmem::Pool;
 use crate::store::SLOTS;
-use crate::store::blocks::{Blob, Reader};
+use crate::store::blocks::{Blob, Draft, Reader, entry_of};
 use crate::store::dash::layout::{Form, NodeRef};
 use crate::store::dash::size::{node_bytes, table_bytes};
 use crate::store::dash::{Words, walk};
@@ -14,6 +14,7 @@ use crate::store::field_index::{INDEX_BYTES, index_of};
 use crate::store::keyspace::Keyspace;
 use crate::store::member_table::MemberTable;
 use crate::store::root::{self, ARRAY_BYTES};
+use crate::store::types::hash::flat;
 use crate::store::types::{self, Type};
 use crate::store::view::View;
 
@@ -104,6 +105,36 @@ impl View<'_> {
         })
     }
 
+    /// About how many bytes the entry at `key` and its value take when they are not compressed. The result tells nothing about whether
+    /// they are, or how well they shrink: that would let a user confirm a guess at another user's value. The slot is locked.
+    #[doc(hidden)]
+    pub fn plain_bytes(&self, db: u8, key: &[u8], samples: usize) -> Option<u64> {
+        let reader = self.reader();
+        let here = self.lookup(&reader, db, self.slot_of(key), key)?;
+        let (blob, entry) = (here.blob, entry_of(&reader, here.found.record, &here.blob));
+        if !self.keyspace().may_have_compressed() || entry.encoding() == Encoding::Int {
+            return Some(entry.bytes() + self.value_bytes(db, key, samples)?);
+        }
+        let entry_bytes = |value_len| {
+            Pool::size_class(Draft::bytes_for(
+                key.len(),
+                value_len,
+                here.ttl_at.is_some(),
+            )) as u64
+        };
+        if blob.plain_encoding() == Encoding::Hashtable
+            && let Ok(Some(hash)) = self.hash(db, key)
+            && hash.len() <= flat::FIELDS_MAX
+        {
+            return Some(entry_bytes(size_of::<u64>()) + flat::table_bytes(hash.iter()));
+        }
+        let stored_len = blob.value(&reader).len();
+        let plain_len = (blob.compressed(&reader)).map_or(stored_len, |value| {
+            stored_len - value.0.len() + value.len() as usize
+        });
+        Some(entry_bytes(plain_len) + self.value_bytes(db, key, samples)?)
+    }
+
     /// Like [`View::value_bytes`], but in bounded time: the size of a long value is estimated from its length alone.
     #[doc(hidden)]
     pub fn rough_value_bytes(&self, db: u8, key: &[u8]) -> Option<u64> {
@@ -111,8 +142,10 @@ impl View<'_> {
         const SAMPLES: usize = 3;
         const ELEMENT_BYTES: u64 = 64;
         self.measure(db, key, |of_type, reader, blob| {
+            if !blob.is_apart() {
+                return 0;
+            }
             match (of_type.len)(reader, blob) {
-                _ if !blob.is_apart() => 0,
                 ..=MEASURED_LEN_MAX => (of_type.bytes)(reader, blob, SAMPLES),
                 len if types::has_len_in_bytes(of_type.id) => len,
                 len => len.saturating_mul(ELEMENT_BYTES),

@@ -4,14 +4,13 @@
 use parking_lot::Mutex;
 use std::cell::Cell;
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU8, AtomicU16, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU64, Ordering::Relaxed};
 
 use super::Keyspace;
-use super::dictionaries::Prepared;
 use super::training::Training;
-use crate::store::blocks::Reader;
-use crate::store::encoding::compressed::{self, Compressed, PLAIN_BYTES_MAX};
-use crate::store::root::{DICTIONARIES, VERSION_COMPRESSED};
+use crate::store::blocks::{Dictionaries, Reader};
+use crate::store::encoding::compressed::{self, Compressed, Content, PLAIN_BYTES_MAX};
+use crate::store::root::{DICTIONARIES, VERSION_COLLECTIONS, VERSION_COMPRESSED};
 
 /// Limits for the sample of reads of compressed strings. It holds at most `READ_KEYS_MAX` keys, and no key whose name is longer than
 /// `READ_KEY_BYTES_MAX`.
@@ -39,6 +38,8 @@ pub enum AtOnce {
 pub struct CompressionCounts {
     /// The number of compressed strings.
     pub strings: u64,
+    /// The number of compressed collections and JSON documents.
+    pub collections: u64,
     /// The bytes that compression saves.
     pub saved_bytes: u64,
     /// The number of dictionaries that the pool has at present.
@@ -48,7 +49,11 @@ pub struct CompressionCounts {
 #[derive(Default)]
 pub(in crate::store) struct Compression {
     at_once: AtomicU8,
-    pub(super) prepared: Prepared,
+    /// Whether collections are compressed too, and not only strings.
+    has_collections: AtomicBool,
+    /// With [`AtOnce::Loaded`], values are compressed once the pool has this many bytes in use.
+    loaded_above: AtomicU64,
+    pub(in crate::store) dictionaries: Dictionaries,
     /// One bit for each dictionary number, and bit 0 for "no dictionary". A set bit means that the compressor's current walk may have
     /// missed a string that uses this dictionary.
     pub(in crate::store) missed: AtomicU16,
@@ -64,6 +69,11 @@ impl Compression {
     #[inline]
     pub(in crate::store) fn is(&self, at_once: AtOnce) -> bool {
         self.at_once.load(Relaxed) == at_once as u8
+    }
+
+    #[inline]
+    pub(in crate::store) fn has_collections(&self) -> bool {
+        self.has_collections.load(Relaxed)
     }
 
     /// Records that a compressed string was stored at a new place. The compressor's current walk may already have passed that place, so the
@@ -110,6 +120,24 @@ impl Keyspace {
         self.compression.at_once.store(at_once as u8, Relaxed);
     }
 
+    /// Sets whether collections and JSON documents are compressed like strings.
+    #[doc(hidden)]
+    pub fn compress_collections(&self, compresses: bool) {
+        self.compression.has_collections.store(compresses, Relaxed);
+    }
+
+    /// With [`AtOnce::Loaded`], leaves values plain until the pool has `bytes` in use.
+    #[doc(hidden)]
+    pub fn compress_loaded_above(&self, bytes: u64) {
+        self.compression.loaded_above.store(bytes, Relaxed);
+    }
+
+    /// Whether a load is running, and has filled enough of the pool to compress values.
+    pub(in crate::store) fn compresses_loaded(&self) -> bool {
+        self.compression.is(AtOnce::Loaded)
+            && self.used_bytes() >= self.compression.loaded_above.load(Relaxed)
+    }
+
     /// Returns the statistics about compression.
     #[doc(hidden)]
     pub fn compression_counts(&self) -> CompressionCounts {
@@ -125,42 +153,36 @@ impl Keyspace {
     pub(in crate::store) fn compress(
         &self,
         reader: &Reader<'_>,
-        plain: &[u8],
+        (plain, content): (&[u8], Content),
         stored_bytes: usize,
     ) -> Option<Vec<u8>> {
         let is_forced = self.compression.is(AtOnce::All) && plain.len() <= PLAIN_BYTES_MAX;
-        if !is_forced && !compressed::may_shrink(plain) {
+        if !is_forced && !content.may_shrink(plain) {
             return None;
         }
         let number = self.current_dictionary(reader);
-        let value = self.with_dictionary(reader, number, |with| {
-            compressed::compress(plain, number, with)
-        })?;
+        let value =
+            reader.with_dictionary(number, |with| compressed::compress(plain, number, with))?;
         if let Some(mut training) = self.compression.training.try_lock() {
             training.note(plain, value.len(), is_forced && number == 0);
         }
         if !is_forced && value.len() > stored_bytes - stored_bytes.div_ceil(8) {
             return None;
         }
-        self.raise_layout(reader.guard, VERSION_COMPRESSED).ok()?;
+        let version = match content {
+            Content::String => VERSION_COMPRESSED,
+            Content::Packed | Content::Table => VERSION_COLLECTIONS,
+        };
+        self.raise_layout(reader.guard, version).ok()?;
         self.compression.note_placed(Compressed(&value));
         Some(value)
-    }
-
-    /// Decompresses a string. Returns `None` if the string is damaged. If the caller does not hold the lock of the string's slot, it must
-    /// check afterwards that the slot has not changed, before it uses the result.
-    pub(in crate::store) fn try_expand(
-        &self,
-        reader: &Reader<'_>,
-        string: Compressed<'_>,
-    ) -> Option<Vec<u8>> {
-        self.with_dictionary(reader, string.number(), |with| string.expand(with))
     }
 
     /// Decompresses a string. The caller holds the lock of the string's slot. Panics if the string is damaged and no checksum has detected
     /// the damage.
     pub(in crate::store) fn expand(&self, reader: &Reader<'_>, string: Compressed<'_>) -> Vec<u8> {
-        self.try_expand(reader, string)
+        reader
+            .try_expand(string)
             .expect("a compressed string is damaged")
     }
 }

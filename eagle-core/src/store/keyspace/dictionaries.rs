@@ -1,14 +1,7 @@
-//! The zstd dictionaries that compressed strings use. `FORMAT.md` describes how they are stored.
-//!
-//! The pool's root area is the only record of which dictionaries exist. The process also caches each dictionary in the form that zstd has
-//! prepared for use. A cached dictionary is valid only while its tag (a hash and the length) is in the root area. So a rollback does not
-//! have to invalidate the cache.
-
-use arc_swap::ArcSwapOption;
-use std::sync::Arc;
+//! The zstd dictionaries that compressed values use. `FORMAT.md` describes how they are stored.
 
 use super::Keyspace;
-use crate::pmem::{Offset, OutOfSpace, try_undamaged};
+use crate::pmem::{Offset, OutOfSpace};
 use crate::store::DATABASES_MAX;
 use crate::store::blocks::{PoolWriter, Reader};
 use crate::store::dash::{Words, WordsMut};
@@ -20,9 +13,6 @@ use crate::store::root::{self, DICTIONARIES, STAGED};
 /// checksummed frame with another block.
 pub(in crate::store) const COPY_BYTES: usize = Dictionary::BYTES_MAX + 4096;
 
-/// A cache of the dictionaries in the form that zstd has prepared for use. Each is paired with the tag that identifies its content.
-pub(super) type Prepared = [ArcSwapOption<(u64, Dictionary)>; DICTIONARIES as usize];
-
 impl Keyspace {
     /// The numbers of the pool's dictionaries.
     pub(in crate::store) fn dictionaries(&self, reader: &Reader<'_>) -> Vec<u8> {
@@ -33,30 +23,6 @@ impl Keyspace {
     /// The number of the dictionary that is used to compress new strings, or 0 for none.
     pub(in crate::store) fn current_dictionary(&self, reader: &Reader<'_>) -> u8 {
         reader.load(root::current_dictionary_at(self.root())) as u8
-    }
-
-    /// Calls `work` with the dictionary that has this `number`, or with `None` if `number` is 0. Returns `None` if the pool has no
-    /// dictionary with this number.
-    pub(super) fn with_dictionary<T>(
-        &self,
-        reader: &Reader<'_>,
-        number: u8,
-        work: impl FnOnce(Option<&Dictionary>) -> Option<T>,
-    ) -> Option<T> {
-        let Some(index) = usize::from(number).checked_sub(1) else {
-            return work(None);
-        };
-        let prepared = self.compression.prepared.get(index)?;
-        let [tag, first, second] =
-            root::dictionary_at(self.root(), number).map(|at| reader.load(at));
-        if let Some(known) = prepared.load().as_ref().filter(|known| known.0 == tag) {
-            return work(Some(&known.1));
-        }
-        let bytes = try_undamaged(|| sound_copy(reader, tag, first)).unwrap_or(None);
-        let bytes = bytes.or_else(|| sound_copy(reader, tag, second))?;
-        let known = Arc::new((tag, Dictionary::new(bytes.to_vec())?));
-        prepared.store(Some(known.clone()));
-        work(Some(&known.1))
     }
 
     /// Makes `bytes` the current dictionary, in a separate transaction. The caller must hold the lock of at least one slot, so that no
@@ -79,7 +45,7 @@ impl Keyspace {
             tx.write_fresh(copy, bytes);
             tx.store_u64(word_at, copy.raw())?;
         }
-        tx.store_u64(tag_at, tag_of(reader, bytes))?;
+        tx.store_u64(tag_at, reader.dictionary_tag(bytes))?;
         let current_at = Offset::from_raw(root::current_dictionary_at(self.root()));
         tx.publish_u64(current_at, number.into())?;
         tx.commit();
@@ -109,24 +75,13 @@ impl Keyspace {
         }
         for &number in numbers {
             let [tag_at, copies @ ..] = root::dictionary_at(self.root(), number);
+            writer.dictionaries.note_removal(writer.guard, number);
             writer.store(tag_at, 0)?;
             for word_at in copies {
                 writer.free(writer.load(word_at))?;
                 writer.store(word_at, 0)?;
             }
-            self.compression.prepared[usize::from(number - 1)].store(None);
         }
         Ok(())
     }
-}
-
-/// Returns the bytes of the dictionary copy at `at`. Returns `None` if there is no such copy, or if its hash does not match `tag`.
-pub(in crate::store) fn sound_copy<'a>(reader: &Reader<'a>, tag: u64, at: u64) -> Option<&'a [u8]> {
-    let len = usize::from(tag as u16).min(Dictionary::BYTES_MAX);
-    let bytes = (at != 0).then(|| reader.bytes(at, len))?;
-    (tag_of(reader, bytes) == tag).then_some(bytes)
-}
-
-fn tag_of(reader: &Reader<'_>, bytes: &[u8]) -> u64 {
-    reader.hasher.hash(bytes).position() << 16 | bytes.len() as u64
 }

@@ -17,17 +17,17 @@ impl Keyspace {
         self.publish_alone(guard, self.root(), |old| old.max(version))
     }
 
-    /// Whether the pool has the layout version for compressed strings.
+    /// Whether the pool has the layout version for compressed values.
     #[doc(hidden)]
     pub fn may_have_compressed(&self) -> bool {
         self.pool().load_u64(self.pool().root(), Ordering::Acquire) >= root::VERSION_COMPRESSED
     }
 
-    /// Sets the pool's layout version back to the version without compressed strings. The caller must have locked all slots, and must know
-    /// that no compressed string is left.
+    /// Sets the pool's layout version back to the version without compressed values. The caller must have locked all slots, and must know
+    /// that no compressed value is left.
     pub(in crate::store) fn lower_layout(&self, guard: &Guard) -> Result<(), OutOfSpace> {
         self.publish_alone(guard, self.root(), |old| match old {
-            root::VERSION_COMPRESSED => root::VERSION_NAMED_INDEXES,
+            root::VERSION_COMPRESSED | root::VERSION_COLLECTIONS => root::VERSION_NAMED_INDEXES,
             other => other,
         })
     }

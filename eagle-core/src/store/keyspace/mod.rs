@@ -375,14 +375,14 @@ impl Keyspace {
     }
 
     /// Gives a bounded piece of the pool's free memory back to the system; whether there was any. Keeps enough for a
-    /// tenth more data, but no more than half of the room that is left: other files may need the disk.
+    /// twentieth more data, but no more than half of the room that is left: other files may need the disk.
     pub fn trim_step(&self) -> bool {
         /// Free bytes that are always kept.
-        const KEPT_BYTES_MIN: u64 = 16 << 20;
+        const KEPT_BYTES_MIN: u64 = 4 << 20;
         /// Bytes given back in one step; threads that touch fresh memory wait meanwhile.
         const STEP_BYTES: u64 = 512 << 10;
         let room = self.soft_headroom();
-        let keep = KEPT_BYTES_MIN.max(self.used_bytes() / 10);
+        let keep = KEPT_BYTES_MIN.max(self.used_bytes() / 20);
         let keep = keep.min((room.free / 2).max(2 * room.margin()));
         self.pool.trim_step(keep, STEP_BYTES)
     }
@@ -462,6 +462,7 @@ impl Keyspace {
             pool: &self.pool,
             guard,
             hasher: &self.hasher,
+            dictionaries: &self.compression.dictionaries,
             pending: Pending::NONE,
         }
     }

@@ -107,7 +107,7 @@ impl Keyspace {
         };
         let (after, guard) = (bytes_with(Some(&new))?, self.pin());
         let reader = self.reader(&guard);
-        let before = self.with_dictionary(&reader, self.current_dictionary(&reader), bytes_with)?;
+        let before = reader.with_dictionary(self.current_dictionary(&reader), bytes_with)?;
         (after < before - before / 10).then_some(Trained {
             bytes: new.bytes,
             flushes,

@@ -20,6 +20,7 @@ use super::open::OpenError;
 use super::view::View;
 use super::{DATABASES_MAX, SLOTS, root};
 use crate::pmem::{Inspection, Pool};
+use crate::sync::scratch;
 
 /// A pool file that is open for salvage.
 pub struct Salvage {
@@ -114,6 +115,7 @@ impl Salvage {
         let arrays: [u64; DATABASES_MAX] =
             std::array::from_fn(|db| keyspace.array(&reader, db as u8).unwrap_or(0));
         let (array, mut lost) = (arrays[usize::from(db)], Vec::new());
+        let mark = scratch::mark();
         let is_lost = |slot| attempt(|| counts(&reader, array, slot)).is_none();
         if array != 0 && (0..SLOTS as u16).all(is_lost) {
             return vec![Lost::Database];
@@ -145,6 +147,7 @@ impl Salvage {
                     let entry = || entry_of(&reader, record, &blob);
                     attempt(|| take(&View::at_cut(&cut), &entry(), remains)) == Some(true)
                 };
+                scratch::rewind(mark);
                 if give(None) {
                     continue;
                 }

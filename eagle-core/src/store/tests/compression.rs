@@ -14,13 +14,13 @@ fn text(number: u8) -> Vec<u8> {
         .into_bytes()
 }
 
-fn add_dictionary(keyspace: &Keyspace, number: u8) {
+pub(super) fn add_dictionary(keyspace: &Keyspace, number: u8) {
     keyspace
         .add_dictionary(&keyspace.reader(&keyspace.pin()), &text(number))
         .unwrap();
 }
 
-fn walks(keyspace: &Keyspace, worker: &mut Worker, aim: Aim, count: usize) {
+pub(super) fn walks(keyspace: &Keyspace, worker: &mut Worker, aim: Aim, count: usize) {
     let mut compressor = Compressor::default();
     for _ in 0..count {
         while compressor.step(keyspace, worker, aim, &|_| false).is_none() {}

@@ -2,6 +2,7 @@
 
 mod basics;
 mod clocks;
+mod compressed_collections;
 mod compression;
 pub(super) mod crash;
 pub(super) mod crash_fields;

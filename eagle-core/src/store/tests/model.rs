@@ -612,10 +612,11 @@ pub(in crate::store) fn open(sim: &Sim) -> (Keyspace, Worker) {
 }
 
 /// Lowers the size thresholds, so that small values get the encodings of large values. If `EAGLEDB_COMPRESSED` is set, it also makes the
-/// keyspace compress all strings.
+/// keyspace compress all values.
 pub(in crate::store) fn lower_thresholds(keyspace: &Keyspace) {
     if std::env::var_os("EAGLEDB_COMPRESSED").is_some() {
         keyspace.compress_at_once(crate::store::AtOnce::All);
+        keyspace.compress_collections(true);
     }
     let settings = keyspace.settings();
     settings.hash_packed_entries_max.store(6, Relaxed);

@@ -48,7 +48,7 @@ impl<'a> Body<'a> {
     pub(super) fn of(reader: &Reader<'a>, blob: &Blob) -> Body<'a> {
         match blob.is_apart() {
             true => Body::Apart(blob.value_word(reader)),
-            false => Body::Packed(&blob.value(reader)[1..]),
+            false => Body::Packed(blob.packed(reader)),
         }
     }
 
@@ -119,7 +119,8 @@ impl<'a> View<'a> {
         let slot = self.slot_of(key);
         let read = self.read(slot, |reader| {
             let here = self.lookup(reader, db, slot, key);
-            here.map(|here| Body::read(reader, &here.blob, id))
+            here.inspect(|here| self.note_read(reader, db, key, &here.blob))
+                .map(|here| Body::read(reader, &here.blob, id))
                 .transpose()
         });
         read.0

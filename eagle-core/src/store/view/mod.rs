@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use super::blocks::{Pending, PoolWriter, Reader, WriterState, entry_of};
+use super::blocks::{Blob, Pending, PoolWriter, Reader, WriterState, entry_of};
 use super::change::notes::{MainKey, Notes, NotesMark};
 use super::change::{Change, Contents, FoundEntry, Place, snapshots};
 use super::entry::KeyInfo;
@@ -76,7 +76,7 @@ pub struct View<'a> {
     pub(super) read_wait_max: Option<Duration>,
     /// Lock-free readers are kept out until the caller drops what the commit returns.
     stays_closed: bool,
-    /// If true, this view compresses strings as it writes them, regardless of the keyspace's setting.
+    /// If true, this view compresses values as it writes them, regardless of the keyspace's setting.
     compresses: bool,
     /// Collects the slots read, if all reads must be of one instant.
     pub(super) seen: Option<&'a ReadSet>,
@@ -323,6 +323,7 @@ impl<'a> View<'a> {
         let slot = self.slot_of(key);
         let (form, stamp) = self.read(slot, |reader| {
             self.lookup(reader, db, slot, key)
+                .inspect(|here| self.note_read(reader, db, key, &here.blob))
                 .map(|here| form_of(reader, &here.blob))
                 .transpose()
         });
@@ -334,6 +335,14 @@ impl<'a> View<'a> {
             stamp,
         };
         Ok(form?.map(|form| (at, form)))
+    }
+
+    /// Tells the compressor that a collection is read, if the collection is compressed.
+    #[inline]
+    pub(super) fn note_read(&self, reader: &Reader<'_>, db: u8, key: &[u8], blob: &Blob) {
+        if let Some(value) = blob.compressed_collection(reader) {
+            (self.keyspace.compression).note_read(db, key, value.len() as usize);
+        }
     }
 
     /// Changes the entry at `key`. If there is none, or it has expired, returns the default; an expired entry is
@@ -381,6 +390,7 @@ impl<'a> View<'a> {
                 pool: self.keyspace.pool(),
                 guard: self.guard,
                 hasher: self.keyspace.hasher(),
+                dictionaries: &self.keyspace.compression.dictionaries,
             },
             keyspace: self.keyspace,
             now_ms: self.now_ms,
@@ -406,7 +416,7 @@ impl<'a> View<'a> {
         });
     }
 
-    /// Turns compression on or off for the strings that this view writes. A string is stored compressed only if that makes it smaller. The
+    /// Turns compression on or off for the values that this view writes. A value is stored compressed only if that makes it smaller. The
     /// view never trains a dictionary.
     #[doc(hidden)]
     #[inline]
@@ -414,7 +424,7 @@ impl<'a> View<'a> {
         self.compresses = compresses;
     }
 
-    /// The total size in bytes of the compressed strings that this transaction has decompressed in order to change them.
+    /// The total size in bytes of the compressed values that this transaction has decompressed in order to change them.
     #[doc(hidden)]
     #[inline]
     pub fn expanded_bytes(&self) -> u64 {
@@ -431,6 +441,7 @@ impl<'a> View<'a> {
             pool: self.keyspace.pool(),
             guard: self.guard,
             hasher: self.keyspace.hasher(),
+            dictionaries: &self.keyspace.compression.dictionaries,
         };
         writer.settle();
         let state = self.state.as_mut().expect("the transaction has begun");

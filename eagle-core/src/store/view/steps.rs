@@ -4,6 +4,7 @@ use super::View;
 use crate::pmem;
 use crate::store::change::Change;
 use crate::store::error::StoreError;
+use crate::sync::scratch;
 
 /// Frees a piece of a value that the view has created and put on this trash list. Returns whether it has freed anything.
 type FreeOwn = fn(&mut Change<'_, '_>, usize) -> Result<bool, StoreError>;
@@ -11,7 +12,11 @@ type FreeOwn = fn(&mut Change<'_, '_>, usize) -> Result<bool, StoreError>;
 /// The commands that one transaction or script has run in a view. The default begins with the view.
 #[doc(hidden)]
 #[derive(Debug, Default)]
-pub struct Steps(Option<pmem::Steps>);
+pub struct Steps {
+    tx: Option<pmem::Steps>,
+    /// The values that were decompressed since this mark belong to commands of the series.
+    expanded: Option<scratch::Mark>,
+}
 
 impl View<'_> {
     /// Begins a series of commands. The series ends with a rollback to this point or to an earlier one, and with the commit.
@@ -23,14 +28,20 @@ impl View<'_> {
         }
         let base = self.settle();
         let tx = self.state.as_ref().map(|state| &state.tx);
-        Steps(tx.map(|tx| tx.steps_from(base, tx.allocated_bytes())))
+        Steps {
+            tx: tx.map(|tx| tx.steps_from(base, tx.allocated_bytes())),
+            expanded: None,
+        }
     }
 
     /// Does the work of [`View::end_step`].
     #[inline]
     pub(in crate::store) fn end_step_with(&mut self, steps: &mut Steps, free_own: FreeOwn) {
+        scratch::rewind(*steps.expanded.get_or_insert_with(scratch::mark));
         if let (Some(state), Some(start)) = (&self.state, self.start) {
-            let steps = steps.0.get_or_insert_with(|| state.tx.steps_from(start, 0));
+            let steps = steps
+                .tx
+                .get_or_insert_with(|| state.tx.steps_from(start, 0));
             if state.tx.is_long(steps) {
                 self.end_step_of_long(steps, free_own);
             }

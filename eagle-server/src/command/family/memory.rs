@@ -73,10 +73,9 @@ fn usage(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             _ => usize::try_from(count).unwrap_or(usize::MAX),
         };
     }
-    match cx.view.find(cx.db(), key) {
-        Some(entry) => {
-            let own = entry.bytes() + cx.view.record_bytes(cx.db(), key);
-            let bytes = own + cx.view.value_bytes(cx.db(), key, samples).unwrap_or(0);
+    match cx.view.plain_bytes(cx.db(), key, samples) {
+        Some(bytes) => {
+            let bytes = bytes + cx.view.record_bytes(cx.db(), key);
             cx.reply_integer(bytes as i64)
         }
         None => cx.reply_null(),

@@ -108,11 +108,18 @@ pub(super) fn memory_within_limit(
         evictor.make_room(&batch.config, batch.now_ms)
     });
     match room {
+        Some(Room::None)
+            if may_wait(batch, session, request) && thread.node.awaits_compressor() =>
+        {
+            Err(Stop::Wait(WAIT_FOR_ROOM))
+        }
         Some(Room::None) if denies_oom(batch, session, request) => {
             thread.node.health.maxmemory_refusals.note(batch.now_ms);
             Err(Stop::Refuse(errors::OUT_OF_MEMORY))
         }
-        Some(Room::Making) if waits_for_eviction(batch, session, request) => {
+        Some(Room::Making)
+            if may_wait(batch, session, request) && holds_writes(&thread.node, &batch.config) =>
+        {
             thread.node.pressure.call();
             Err(Stop::Wait(WAIT_FOR_ROOM))
         }
@@ -120,15 +127,14 @@ pub(super) fn memory_within_limit(
     }
 }
 
-/// Returns true if the request must wait until eviction has freed memory. It does not wait while a script is busy, because a later check
+/// Returns true if the request needs memory, and can wait for it. It does not wait while a script is busy, because a later check
 /// refuses the request in that case.
 #[cold]
-fn waits_for_eviction(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> bool {
+fn may_wait(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> bool {
     let node = &batch.thread.node;
     may_allocate(session, request.entry)
         && session.origin().may_wait()
         && !node.scripts.running.is_busy()
-        && holds_writes(node, &batch.config)
 }
 
 /// Whether the request needs memory. In Redis 7.0 a transaction's queue does when it grows, whatever the command.

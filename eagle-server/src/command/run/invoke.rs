@@ -162,8 +162,8 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, start: Start<'_>) -> Flow
         cx.observe_start(request, is_again);
     }
     match cx.origin() {
-        Origin::Client | Origin::File => {}
-        Origin::Primary => cx.view.compress_strings(cx.node.compresses_replicated()),
+        Origin::Client => cx.view.compress_strings(cx.node.compresses_written()),
+        Origin::Primary | Origin::File => cx.view.compress_strings(cx.node.compresses_replicated()),
         Origin::Import => cx.view.compress_strings(cx.node.compresses_restored()),
     }
     let mut outcome = call_handler(cx, request);

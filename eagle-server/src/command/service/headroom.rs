@@ -72,16 +72,16 @@ pub fn target(node: &Node) -> u64 {
 }
 
 /// Fragmentation in a cache may take 1/`GAPS_SHARE` of `maxmemory`.
-pub(crate) const GAPS_SHARE: u64 = 10;
+pub(crate) const GAPS_SHARE: u64 = 20;
 
 /// Returns the *soft ceiling* of a cache: the total size of pages that its pool should not exceed. Returns `None` if the node is not a
 /// cache, or if it has search indexes, whose blocks cannot be moved to reduce fragmentation.
 pub(crate) fn soft_ceiling(node: &Node) -> Option<u64> {
     /// If the data exceed `maxmemory`, fragmentation may also take 1/`GAPS_SHARE_ABOVE` of the size of the data.
-    const GAPS_SHARE_ABOVE: u64 = 16;
+    const GAPS_SHARE_ABOVE: u64 = 24;
     /// The minimum allowance for the unused space in partly filled slabs. The allocator has such slabs for each block size, even in a small
     /// cache.
-    const BEGUN_BYTES_MIN: u64 = 16 << 20;
+    const BEGUN_BYTES_MIN: u64 = 8 << 20;
     let (keyspace, memory) = (&node.keyspace, &node.config.load().memory);
     let (limit, policy) = (memory.maxmemory, memory.maxmemory_policy);
     if limit == 0 || policy == EvictionPolicy::NoEviction || keyspace.journal_is_on() {

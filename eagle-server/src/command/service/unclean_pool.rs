@@ -120,7 +120,7 @@ pub(in crate::command) fn give_way(node: &Node) {
     };
     let persistence = &node.config.load().persistence;
     let has_files = persistence.appendonly || !persistence.save.is_empty();
-    if lacks_room(pool, node.keyspace.used_bytes() * u64::from(has_files)) {
+    if lacks_room(pool, node.plain_bytes() * u64::from(has_files)) {
         if pool.exists() {
             delete(pool, "its disk is short of room");
         }

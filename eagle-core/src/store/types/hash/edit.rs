@@ -4,6 +4,7 @@
 //!   packed         entry blob: the packed bytes
 //!   packed timed   entry blob: the packed bytes, with when each field expires
 //!   table          entry blob: byte offset of the header of a member table
+//!   flat           entry blob: a table's fields, compressed (see `flat`)
 //!   timed          entry blob: byte offset of the header of a timed table
 //! ```
 //!
@@ -29,6 +30,8 @@ pub(in crate::store) enum HashForm<'a> {
     Packed(Packed<'a>),
     PackedTimed(PackedTimed<'a>),
     Table(MemberTable),
+    /// The fields of a [flat](super::flat) hash.
+    Flat(Packed<'a>),
     Timed(TimedTable),
 }
 
@@ -43,8 +46,12 @@ impl<'a> HashForm<'a> {
             Encoding::Hashtable => Ok(HashForm::Table(MemberTable::read(reader, blob))),
             Encoding::HashtableEx => Ok(HashForm::Timed(TimedTable::read(reader, blob))),
             Encoding::ListpackEx => Ok(HashForm::PackedTimed(PackedTimed::new(blob.value(reader)))),
+            Encoding::COMPRESSED_TABLE => Ok(HashForm::Flat(Packed::new(
+                blob.packed(reader),
+                reader.guard,
+            ))),
             _ => Ok(HashForm::Packed(Packed::new(
-                blob.value(reader),
+                blob.packed(reader),
                 reader.guard,
             ))),
         }
@@ -53,7 +60,7 @@ impl<'a> HashForm<'a> {
     /// Number of fields, expired ones included.
     pub(in crate::store) fn len(&self, reader: &Reader<'_>) -> u64 {
         match self {
-            HashForm::Packed(packed) => packed.len() as u64,
+            HashForm::Packed(packed) | HashForm::Flat(packed) => packed.len() as u64,
             HashForm::PackedTimed(packed) => packed.len() as u64,
             HashForm::Table(table) => table.len(reader),
             HashForm::Timed(table) => table.members().len(reader),
@@ -69,7 +76,9 @@ impl<'a> HashForm<'a> {
     ) -> Option<(&'a [u8], Option<u64>)> {
         let timed = |field: HashField<'a>| (field.value, field.ttl_at);
         match self {
-            HashForm::Packed(packed) => packed.find(name).map(|value| (value, None)),
+            HashForm::Packed(packed) | HashForm::Flat(packed) => {
+                packed.find(name).map(|value| (value, None))
+            }
             HashForm::Table(table) => table.value(reader, name).map(|value| (value, None)),
             HashForm::PackedTimed(packed) => packed.find(name).map(timed),
             HashForm::Timed(table) => table.find(reader, name).map(timed),
@@ -79,7 +88,7 @@ impl<'a> HashForm<'a> {
     /// A time before which no field expires; `None` if none does.
     pub(in crate::store) fn due(&self, reader: &Reader<'_>) -> Option<u64> {
         match self {
-            HashForm::Packed(_) | HashForm::Table(_) => None,
+            HashForm::Packed(_) | HashForm::Table(_) | HashForm::Flat(_) => None,
             HashForm::PackedTimed(packed) => packed.due(),
             HashForm::Timed(table) => table.due(reader),
         }
@@ -99,7 +108,7 @@ impl<'a> HashForm<'a> {
                 fields = room(packed.len());
                 fields.extend(packed.iter());
             }
-            HashForm::Table(_) | HashForm::Timed(_) => fields = Vec::new(),
+            HashForm::Table(_) | HashForm::Flat(_) | HashForm::Timed(_) => fields = Vec::new(),
         }
         fields
     }
@@ -141,6 +150,16 @@ impl Change<'_, '_> {
         }
         let times = matches!(ttl, FieldTtl::At(_));
         match old {
+            Some(HashForm::Flat(fields)) => {
+                if !times && self.compresses_collection(place) {
+                    let all = merged_pairs(fields.iter(), pairs);
+                    if self.put_flat(place, &all, Ttl::Keep)? {
+                        return Ok(all.len() - fields.len());
+                    }
+                }
+                let (place, _) = self.unflatten(place, fields)?;
+                self.set_fields(&place, pairs, ttl)
+            }
             Some(HashForm::Timed(table)) => self.fill_timed(place, table, pairs, ttl),
             Some(HashForm::Table(table)) if times => {
                 let (place, table) = self.time_table(place, table)?;
@@ -253,6 +272,8 @@ impl Change<'_, '_> {
         let encoding = if packable {
             packed::pack(pairs.iter().copied(), &mut value);
             Encoding::Listpack
+        } else if self.put_flat(place, pairs, ttl)? {
+            return Ok(());
         } else {
             let table = MemberTable::build(&mut self.writer, pairs.iter().copied())?;
             value.extend_from_slice(&table.to_bytes());
@@ -300,6 +321,25 @@ impl Change<'_, '_> {
                     )?;
                 } else {
                     self.remove(place, Contents::Discard)?;
+                }
+                Ok(removed)
+            }
+            HashForm::Flat(flat) => {
+                let Some((removed, left)) = flat.without(fields) else {
+                    return Ok(0);
+                };
+                let left = Vec::from_iter(Packed::new(&left, reader.guard).iter());
+                if left.is_empty() {
+                    self.remove(place, Contents::Discard)?;
+                } else if !self.put_flat(place, &left, Ttl::Keep)? {
+                    let table =
+                        MemberTable::rebuild(&mut self.writer, left.into_iter())?.to_bytes();
+                    self.put_value(
+                        place,
+                        (TypeCode::Hash, Encoding::Hashtable),
+                        &table,
+                        Ttl::Keep,
+                    )?;
                 }
                 Ok(removed)
             }

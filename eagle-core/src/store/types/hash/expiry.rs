@@ -99,6 +99,10 @@ impl Change<'_, '_> {
             form @ (HashForm::Packed(_) | HashForm::PackedTimed(_)) => {
                 self.expire_packed(place, form.packed_fields(), names, expiry)
             }
+            HashForm::Flat(fields) => {
+                let (place, table) = self.unflatten(place, fields)?;
+                self.expire_table(&place, table, names, expiry)
+            }
             HashForm::Table(table) => self.expire_table(place, table, names, expiry),
             HashForm::Timed(table) => self.expire_timed(place, table, names, expiry),
         }

@@ -36,7 +36,7 @@ impl Change<'_, '_> {
                 }
                 self.lapse_timed(place, table, &due)
             }
-            HashForm::Packed(_) | HashForm::Table(_) => Ok(0),
+            HashForm::Packed(_) | HashForm::Table(_) | HashForm::Flat(_) => Ok(0),
         }
     }
 
@@ -71,7 +71,7 @@ impl Change<'_, '_> {
                 }
                 self.lapse_timed(place, table, &due)
             }
-            HashForm::Packed(_) | HashForm::Table(_) => Ok(0),
+            HashForm::Packed(_) | HashForm::Table(_) | HashForm::Flat(_) => Ok(0),
         }
     }
 

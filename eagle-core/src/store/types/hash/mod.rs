@@ -4,6 +4,7 @@ mod check;
 pub(in crate::store) mod edit;
 pub(super) mod entry;
 pub(in crate::store) mod expiry;
+pub(in crate::store) mod flat;
 mod lapse;
 #[cfg(test)]
 pub(super) mod laws;

@@ -1,5 +1,7 @@
 //! Reading a hash.
 
+use std::cell::Cell;
+
 use super::edit::{HashForm, untimed};
 use super::timed_table;
 use crate::store::blocks::Reader;
@@ -7,7 +9,7 @@ use crate::store::dash::layout::Record;
 use crate::store::encoding::packed::PackedIter;
 use crate::store::encoding::packed_timed::PackedTimedIter;
 use crate::store::entry::{Encoding, HashField};
-use crate::store::member_table::pair;
+use crate::store::member_table::{Pair, pair};
 use crate::store::view::key_ref::{self, KeyRef};
 use crate::text::same::is_same;
 
@@ -27,7 +29,7 @@ impl<'v, 'a> HashRef<'v, 'a> {
 
     fn read<T>(&self, gone: T, read: impl Fn(&Reader<'a>, &HashForm<'a>) -> T) -> T {
         match self.form {
-            HashForm::Packed(_) | HashForm::PackedTimed(_) => {
+            HashForm::Packed(_) | HashForm::PackedTimed(_) | HashForm::Flat(_) => {
                 read(&self.at.view.reader(), &self.form)
             }
             HashForm::Table(_) | HashForm::Timed(_) => {
@@ -61,7 +63,7 @@ impl<'v, 'a> HashRef<'v, 'a> {
         match self.form {
             HashForm::Packed(_) => Encoding::Listpack,
             HashForm::PackedTimed(_) => Encoding::ListpackEx,
-            HashForm::Table(_) | HashForm::Timed(_) => Encoding::Hashtable,
+            HashForm::Table(_) | HashForm::Flat(_) | HashForm::Timed(_) => Encoding::Hashtable,
         }
     }
 
@@ -112,7 +114,7 @@ impl<'v, 'a> HashRef<'v, 'a> {
 
     /// Prepares to look up several fields.
     pub fn finder(&self) -> FieldFinder<'v, 'a> {
-        let is_packed = matches!(self.form, HashForm::Packed(_) | HashForm::PackedTimed(_));
+        let is_packed = !matches!(self.form, HashForm::Table(_) | HashForm::Timed(_));
         FieldFinder {
             hash: *self,
             rest: is_packed.then(|| self.fields()),
@@ -143,14 +145,19 @@ impl<'v, 'a> HashRef<'v, 'a> {
 
     /// All fields and values: in insertion order while packed, in hash order when a table.
     pub fn iter(&self) -> HashIter<'a> {
-        HashIter(match self.form {
-            HashForm::Packed(packed) => Inner::Packed(packed.iter()),
-            HashForm::Table(_) => {
-                let (reader, records) = self.records();
-                Inner::Table { reader, records }
-            }
-            HashForm::PackedTimed(_) | HashForm::Timed(_) => Inner::Timed {
-                fields: self.fields(),
+        if let HashForm::Packed(packed) | HashForm::Flat(packed) = self.form {
+            return HashIter(Inner::Packed(packed.iter()));
+        }
+        HashIter(match (self.form, self.fields()) {
+            (
+                HashForm::Table(_),
+                FieldIter {
+                    fields: Fields::Table { reader, records },
+                    ..
+                },
+            ) => Inner::Table { reader, records },
+            (_, fields) => Inner::Timed {
+                fields,
                 now_ms: self.at.view.now_ms(),
             },
         })
@@ -158,29 +165,25 @@ impl<'v, 'a> HashRef<'v, 'a> {
 
     /// All fields in the same order, expired ones included.
     pub fn fields(&self) -> FieldIter<'a> {
-        let (left, fields) = match self.form {
-            HashForm::Packed(packed) => (packed.len(), Fields::Packed(packed.iter())),
-            HashForm::PackedTimed(packed) => (packed.len(), Fields::PackedTimed(packed.iter())),
-            HashForm::Table(_) | HashForm::Timed(_) => {
-                let (reader, records) = self.records();
-                (records.len(), Fields::Table { reader, records })
-            }
+        let table = |reader: &Reader<'a>, records: Vec<Record>| {
+            (
+                records.len(),
+                Fields::Table {
+                    reader: *reader,
+                    records: records.into_iter(),
+                },
+            )
         };
-        FieldIter { fields, left }
-    }
-
-    /// The records of a table.
-    fn records(&self) -> (Reader<'a>, std::vec::IntoIter<Record>) {
-        let gone = (self.at.view.reader(), Vec::new());
-        let (reader, records) = self.read(gone, |reader, form| {
-            let records = match form {
-                HashForm::Table(table) => table.records(reader),
-                HashForm::Timed(table) => table.members().records(reader),
-                HashForm::Packed(_) | HashForm::PackedTimed(_) => Vec::new(),
-            };
-            (*reader, records)
+        let gone = table(&self.at.view.reader(), Vec::new());
+        let (left, fields) = self.read(gone, |reader, form| match form {
+            HashForm::Packed(packed) | HashForm::Flat(packed) => {
+                (packed.len(), Fields::Packed(packed.iter()))
+            }
+            HashForm::PackedTimed(packed) => (packed.len(), Fields::PackedTimed(packed.iter())),
+            HashForm::Table(members) => table(reader, members.records(reader)),
+            HashForm::Timed(timed) => table(reader, timed.members().records(reader)),
         });
-        (reader, records.into_iter())
+        FieldIter { fields, left }
     }
 
     /// Visits at least `count` fields (expired ones are counted, not visited) unless the end comes first, and returns
@@ -210,17 +213,29 @@ impl<'v, 'a> HashRef<'v, 'a> {
             self.fields().for_each(visit);
             return 0;
         }
+        // The table may become flat between any two steps. The scan then ends with all fields from that position on.
+        let rest = Cell::new(None);
         let step = |position| {
-            self.read((Vec::new(), None), |reader, form| match form {
-                HashForm::Table(table) => table.scan_step(reader, position),
-                HashForm::Timed(table) => table.members().scan_step(reader, position),
-                HashForm::Packed(_) | HashForm::PackedTimed(_) => (Vec::new(), None),
-            })
+            let (step, flat) = self.read(Default::default(), |reader, form| match form {
+                HashForm::Table(table) => (table.scan_step(reader, position), None),
+                HashForm::Timed(table) => (table.members().scan_step(reader, position), None),
+                HashForm::Flat(fields) => (Default::default(), Some((*fields, position))),
+                HashForm::Packed(_) | HashForm::PackedTimed(_) => Default::default(),
+            });
+            rest.set(flat);
+            step
         };
         let reader = self.at.view.reader();
-        key_ref::scan(cursor, count, step, &mut |record| {
+        let next = key_ref::scan(cursor, count, step, &mut |record| {
             visit(timed_table::field(&reader, record));
-        })
+        });
+        if let Some((fields, position)) = rest.get() {
+            let is_left = |(name, _): &Pair<'_>| {
+                position == 0 || reader.hasher.hash(name).position() >= position
+            };
+            fields.iter().filter(is_left).map(untimed).for_each(visit);
+        }
+        next
     }
 
     /// A random field and its value, drawn uniformly with `rng`. Needs the slot locked. Both are empty if the hash
@@ -233,7 +248,9 @@ impl<'v, 'a> HashRef<'v, 'a> {
         }
         let reader = self.at.view.reader();
         let drawn = match self.form {
-            HashForm::Packed(packed) => packed.iter().nth(nth(packed.len(), rng)),
+            HashForm::Packed(packed) | HashForm::Flat(packed) => {
+                packed.iter().nth(nth(packed.len(), rng))
+            }
             HashForm::PackedTimed(packed) => {
                 let field = packed.iter().nth(nth(packed.len(), rng));
                 field.map(|field| (field.name, field.value))

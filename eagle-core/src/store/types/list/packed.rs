@@ -33,8 +33,8 @@ impl<'a> Packed<'a> {
     /// The list in an entry's blob.
     #[inline]
     pub(super) fn read(reader: &Reader<'a>, blob: &Blob) -> Packed<'a> {
-        let mut bytes = blob.value(reader);
-        if blob.encoding() == Encoding::TAGGED_LIST {
+        let mut bytes = blob.packed(reader);
+        if blob.plain_encoding() == Encoding::TAGGED_LIST {
             let len = varint::take(&mut bytes).unwrap_or(0) as usize;
             let run = ElementRun::new(bytes);
             return Packed { len, run };

@@ -41,8 +41,10 @@ impl<'a> SetForm<'a> {
         match blob.encoding() {
             _ if blob.code() != TypeCode::Set => Err(StoreError::WrongType),
             Encoding::Hashtable => Ok(SetForm::Table(MemberTable::read(reader, blob))),
-            Encoding::Listpack => Ok(SetForm::Packed(PackedSet::new(blob.value(reader)))),
-            _ => Ok(SetForm::Intset(Intset::new(blob.value(reader)))),
+            Encoding::Listpack | Encoding::COMPRESSED_PACKED => {
+                Ok(SetForm::Packed(PackedSet::new(blob.packed(reader))))
+            }
+            _ => Ok(SetForm::Intset(Intset::new(blob.packed(reader)))),
         }
     }
 

@@ -45,7 +45,7 @@ fn check(checker: &mut Checker<'_>, blob: &Blob) {
         checker.collection(blob.value_word(&checker.reader));
         return;
     }
-    let (form, value) = (blob.encoding(), blob.value(&checker.reader));
+    let (form, value) = (blob.plain_encoding(), blob.packed(&checker.reader));
     let (name, is_sound) = match form {
         Encoding::Listpack => ("packed set", PackedSet::is_sound(value)),
         _ => ("intset", Intset::is_sound(value)),

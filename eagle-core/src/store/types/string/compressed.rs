@@ -4,11 +4,10 @@ use super::StringShape;
 use super::read::{Expansion, StringRead};
 use crate::store::blocks::Reader;
 use crate::store::change::Change;
-use crate::store::encoding::compressed::Compressed;
+use crate::store::encoding::compressed::{Compressed, Content};
 use crate::store::entry::{StringForm, Text};
 use crate::store::error::StoreError;
 use crate::store::keyspace::Keyspace;
-use crate::store::keyspace::compression::AtOnce;
 use crate::store::view::View;
 use crate::sync::loan;
 
@@ -44,8 +43,8 @@ impl<'a> View<'a> {
             let string = self
                 .lookup(reader, db, slot, key)?
                 .blob
-                .compressed(reader)?;
-            Some((string, keyspace.try_expand(reader, string)?))
+                .compressed_string(reader)?;
+            Some((string, reader.try_expand(string)?))
         });
         found.inspect(|(_, plain)| keyspace.compression.note_read(db, key, plain.len()))
     }
@@ -56,18 +55,9 @@ impl Change<'_, '_> {
     /// stored uncompressed.
     #[inline(never)]
     pub(super) fn compressed_at_once(&self, plain: &[u8], form: StringForm) -> Option<Vec<u8>> {
-        let (keyspace, reader) = (self.keyspace, self.writer.reader());
-        let is = |at_once| keyspace.compression.is(at_once);
-        if form != StringForm::Auto && is(AtOnce::Shrinking) && !self.compresses {
-            return None;
-        }
-        if (is(AtOnce::Loaded) || is(AtOnce::All))
-            && !self.writer.state.has_dictionary_words
-            && let Some(trained) = keyspace.train()
-        {
-            keyspace.adopt(&reader, &trained);
-        }
-        keyspace.compress(&reader, plain, plain.len())
+        let is_wanted =
+            self.compresses_at_once(form == StringForm::Auto) || self.keyspace.compresses_loaded();
+        is_wanted.then(|| self.compress((plain, Content::String), plain.len()))?
     }
 }
 

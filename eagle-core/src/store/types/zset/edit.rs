@@ -53,7 +53,7 @@ impl<'a> ZsetForm<'a> {
                 header: blob.value_word(reader),
             })),
             _ => Ok(ZsetForm::Packed(PackedZset::new(
-                blob.value(reader),
+                blob.packed(reader),
                 reader.guard,
             ))),
         }

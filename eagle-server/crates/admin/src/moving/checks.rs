@@ -91,6 +91,16 @@ impl Findings {
         }
         let expansion = expansion_bytes(old, new)?;
         let used = old_info.number("used_memory") + expansion;
+        let is_ours = |info| Release::of(info) == Release::EagleDb;
+        if is_ours(&new_info)
+            && !is_ours(&old_info)
+            && old.number_setting("list-compress-depth")? > Some(0)
+        {
+            self.warning(format!(
+                "{} compresses long lists (list-compress-depth), and EagleDB does not: they may take several times the memory.",
+                old.address
+            ));
+        }
         let limit = new_info.number("maxmemory");
         if limit != 0 && limit < used {
             let form = if expansion > 0 {
@@ -305,13 +315,12 @@ impl Findings {
     }
 }
 
-/// Returns how many more bytes the strings of `old` will need on `new`. They grow if `old` has compressed them and `new` has
-/// `string-compression` turned off.
+/// Returns how many more bytes the values of `old` may need on `new`. They grow if `old` has compressed them and `new` does not.
 fn expansion_bytes(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<u64, Failure> {
-    Ok(match new.is_on("string-compression")? {
-        true => 0,
-        false => old.section("pool")?.number("compression_saved_bytes"),
-    })
+    let pool = old.section("pool")?;
+    let fits = new.is_on("string-compression")?
+        && (pool.number("compression_collections") == 0 || new.is_on("compression")?);
+    Ok(u64::from(!fits) * pool.number("compression_saved_bytes"))
 }
 
 /// The dialect of EagleDB, or the one that is closest to another server. `None` if the server does not report it.

@@ -18,6 +18,9 @@ impl Settings {
         self.take_defaults(given.config.process.dialect, &is_unset);
         self.take_service(given, &is_unset);
         self.take_preset(given, &is_unset);
+        if is_unset("string-compression") {
+            self.added.memory.string_compression = self.added.memory.compression;
+        }
     }
 
     /// Returns the default value of every directive. Defaults that depend on other directives are computed from the values in `self`.
@@ -25,6 +28,7 @@ impl Settings {
     pub fn implied(&self) -> Settings {
         let mut implied = Settings::default();
         implied.take_implied(self, |_| true);
+        implied.added.memory.string_compression = self.added.memory.compression;
         implied
     }
 

@@ -286,6 +286,15 @@ const SUBCOMMANDS: &[Subcommand] = &[
             "    Stop migrations before their source pauses writers, or before their target takes the slots.",
         ],
     ),
+    subcommand(
+        "STORED-BYTES",
+        (1, 1),
+        stored_bytes,
+        &[
+            "STORED-BYTES <key>",
+            "    Like MEMORY USAGE, but after compression.",
+        ],
+    ),
 ];
 
 fn subcommands() -> impl Iterator<Item = &'static Subcommand> {
@@ -353,6 +362,14 @@ fn slot_migration(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
 fn pause_cron(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
     let node = cx.node;
     set_switch(cx, &node.cron_paused, is_on(words[1]))
+}
+
+fn stored_bytes(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
+    let entry = cx.view.find(cx.db(), words[1]);
+    match entry.and_then(|entry| super::memory::key_bytes(&cx.view, cx.db(), &entry)) {
+        Some(bytes) => cx.reply_integer(bytes as i64),
+        None => cx.reply_null(),
+    }
 }
 
 fn aof_flush_sleep(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {

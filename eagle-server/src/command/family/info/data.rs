@@ -366,6 +366,7 @@ fn cache(report: &mut Report, cx: &Context<'_>) {
             keyspace.may_have_compressed().into(),
         ),
         ("compression_strings", counts.strings),
+        ("compression_collections", counts.collections),
         ("compression_saved_bytes", counts.saved_bytes),
         ("compression_dictionaries", counts.dictionaries),
     ]);

@@ -43,7 +43,7 @@ choices! {
 }
 
 choices! {
-    /// The values of `string-compression`, which selects the string values that are stored compressed.
+    /// The values of `compression` and `string-compression`, which select the values that are stored compressed.
     #[non_exhaustive]
     pub enum StringCompression {
         /// No further strings are compressed. Strings that are already compressed stay so.
@@ -117,6 +117,9 @@ topic! {
     active_defrag_max_scan_fields: u64 = 1000, "active-defrag-max-scan-fields", int(1, LONG_MAX), INERT;
     @end_of_config
     maxmemory_policy: Policy = Policy::NoEviction, "maxmemory-policy", OneOfFirst(8);
-    /// Compress cold string values. `undo` expands them all again; `all` is for tests.
+    /// Compress cold strings, small collections and JSON documents. Also sets `string-compression`. `undo` expands all values again; `all`
+    /// is for tests.
+    compression: StringCompression = StringCompression::No, "compression", OneOf, OWN;
+    /// Like `compression`, but it turns compression on only for strings. `no` and `undo` apply to all types.
     string_compression: StringCompression = StringCompression::No, "string-compression", OneOf, OWN;
 }

@@ -49,7 +49,6 @@ impl Settings {
             }
             Preset::Cache => {
                 self.take(&[("maxmemory-policy", "allkeys-density")], is_unset);
-                self.take(&[("string-compression", "yes")], is_unset);
                 self.take(
                     &[(
                         "maxmemory",
@@ -65,7 +64,10 @@ impl Settings {
                 ("cluster-replica-validity-factor", "0")
             }
         };
-        self.take(&[("dialect", "redis-8.8")], is_unset);
+        self.take(
+            &[("dialect", "redis-8.8"), ("compression", "yes")],
+            is_unset,
+        );
         let password = &given.config.security.requirepass;
         if is_unset("masterauth") && given.config.replication.masteruser.is_empty() {
             self.config.replication.masterauth = password.clone();

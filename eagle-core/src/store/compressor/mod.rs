@@ -1,28 +1,30 @@
-//! The compressor is a background job that walks over all keys. It compresses the cold (rarely used) strings, counts the bytes that
+//! The compressor is a background job that walks over all keys. It compresses the cold (rarely used) values, counts the bytes that
 //! compression saves, and removes unused dictionaries.
 //!
-//! The compressor reads without locks, and locks a slot only to rewrite one string. Like defragmentation, it changes no value that a client
+//! The compressor reads without locks, and locks a slot only to rewrite one value. Like defragmentation, it changes no value that a client
 //! can see, so it sends no notification.
 //!
-//! Removing a dictionary takes two walks. If the first walk finds no string that uses the dictionary, a second walk must confirm that. The
+//! Removing a dictionary takes two walks. If the first walk finds no value that uses the dictionary, a second walk must confirm that. The
 //! code calls the second walk a *proof*. All slots are locked at the beginning and at the end of a proof. In between, a writer may store a
-//! string at a place that the walk has already passed. Such a writer marks the string's dictionary as used.
+//! value at a place that the walk has already passed. Such a writer marks the value's dictionary as used.
+
+mod recode;
 
 use std::collections::HashSet;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use super::blocks::{Blob, Draft, Reader, entry_of};
+use super::blocks::{Blob, Reader};
 use super::dash::layout::Record;
-use super::dash::{WordsMut, table, walk};
-use super::encoding::compressed::{Compressed, PLAIN_BYTES_MAX, may_shrink};
-use super::entry::{Encoding, TypeCode};
+use super::dash::walk;
+use super::encoding::compressed::Compressed;
 use super::keyspace::compression::CompressionCounts;
 use super::keyspace::{Keyspace, Worker};
 use super::locks::Access;
 use super::root::DICTIONARIES;
 use super::view::View;
-use super::{DATABASES_MAX, SLOTS, key_slot};
+use super::{DATABASES_MAX, SLOTS};
+use recode::{Recoded, may_shrink, recode};
 
 const LOCK_WAIT_MAX: Duration = Duration::from_millis(2);
 
@@ -30,23 +32,19 @@ const LOCK_WAIT_MAX: Duration = Duration::from_millis(2);
 const STEP_LOOKS: usize = 512;
 const STEP_BYTES: u64 = 64 << 10;
 
-/// A compressed string counts as hot (often read) if at least this many of its reads were sampled.
+/// A compressed value counts as hot (often read) if at least this many of its reads were sampled.
 const HOT_READS_MIN: u32 = 4;
 
-/// While a snapshot runs, the compressor does not rewrite entries that are longer than this. The reason is that the snapshot uses the size
-/// of an entry to decide whether to copy it in pieces, and a rewrite changes the size.
-const BESIDE_SNAPSHOT_BYTES_MAX: usize = 15 << 10;
-
-/// The goal of a walk over all keys: what the walk does with the strings that it finds.
+/// The goal of a walk over all keys: what the walk does with the values that it finds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Aim {
-    /// Only count the strings.
+    /// Only count the values.
     #[default]
     Count,
-    /// Compress the cold strings.
+    /// Compress the cold values.
     Compress,
-    /// Decompress all strings. Then set the pool's layout version back to the version without compression.
+    /// Decompress all values. Then set the pool's layout version back to the version without compression.
     Expand,
 }
 
@@ -58,7 +56,7 @@ pub struct Walked {
     pub freed_bytes: u64,
     /// The total size in bytes of the new blobs that the walk has written.
     pub written_bytes: u64,
-    /// True if the walk left some strings uncompressed because they were used recently.
+    /// True if the walk left some values uncompressed because they were used recently.
     pub has_met_warm: bool,
     /// True if another walk is needed, even if no key changes in the meantime.
     pub has_left_work: bool,
@@ -68,12 +66,13 @@ pub struct Walked {
 #[derive(Default)]
 pub struct Compressor {
     walk: Option<Walk>,
-    /// For each dictionary, the number of strings that used it, as counted by the last complete walk.
+    /// For each dictionary, the number of values that used it, as counted by the last complete walk.
     users: Option<Users>,
     refused: Refused,
-    /// The hashes of the keys whose strings were decompressed because they are read often. `hot_bytes` is the total size of these strings.
+    /// The hashes of the keys whose values were decompressed because they are read often. `hot_bytes` is the total size of these values.
     hot: HashSet<u64>,
     hot_bytes: u64,
+    has_gained: bool,
 }
 
 type Users = [u64; DICTIONARIES as usize + 1];
@@ -85,11 +84,12 @@ struct Walk {
     slot: u16,
     position: u64,
     is_proof: bool,
-    /// `current` is the dictionary that was used for new strings when the walk began. `leaving` is a dictionary that is being retired: the
-    /// walk compresses its strings again without it, so that its number can be reused.
+    /// `current` is the dictionary that was used for new values when the walk began. `leaving` is a dictionary that is being retired: the
+    /// walk compresses its values again without it, so that its number can be reused.
     current: u8,
     leaving: Option<u8>,
     users: Users,
+    collections: u64,
     saved_bytes: u64,
     done: Walked,
 }
@@ -98,6 +98,12 @@ impl Compressor {
     /// Whether a walk has begun and not ended.
     pub fn is_walking(&self) -> bool {
         self.walk.is_some()
+    }
+
+    /// Whether a value has shrunk since the last call.
+    #[doc(hidden)]
+    pub fn take_has_gained(&mut self) -> bool {
+        std::mem::take(&mut self.has_gained)
     }
 
     /// Runs one step of a walk over all keys, and begins a new walk if none is in progress. Returns the result when the walk is complete.
@@ -112,6 +118,8 @@ impl Compressor {
         if aim == Aim::Compress {
             Compressor::train(keyspace);
         }
+        // The tables of the hashes that the last step has made flat.
+        keyspace.reap_step(worker, STEP_BYTES as usize / 8);
         let begun = self.walk.take().filter(|walk| walk.aim == aim);
         let mut walk = begun.unwrap_or_else(|| self.begin(keyspace, aim));
         let guard = keyspace.pin();
@@ -131,17 +139,22 @@ impl Compressor {
                 let mut blob = Blob::read(&reader, record.blob());
                 if self.wants(&view, &mut walk, &blob, is_warm) {
                     match recode(keyspace, worker, (db, blob.key(&reader)), aim, walk.leaving) {
-                        Recoded::To(new) => {
-                            walk.done.freed_bytes += blob.len();
-                            walk.done.written_bytes += new.len();
+                        Recoded::To {
+                            new,
+                            freed_bytes,
+                            written_bytes,
+                        } => {
+                            walk.done.freed_bytes += freed_bytes;
+                            walk.done.written_bytes += written_bytes;
+                            self.has_gained |= written_bytes < freed_bytes;
                             blob = new;
                         }
                         Recoded::Refused => self.refused.insert(&reader, &blob),
                         Recoded::NotNow => walk.done.has_left_work = true,
                     }
                 }
-                if let Some(string) = blob.compressed(&reader) {
-                    walk.count(string);
+                if let Some(value) = blob.compressed(&reader) {
+                    walk.count(value, blob.is_compressed_collection());
                 }
             }
         }
@@ -160,22 +173,23 @@ impl Compressor {
         }
     }
 
-    /// Decompresses the strings that were read often since the last call, and marks them as hot. Stops when the total size of all hot
-    /// strings reaches `bytes_max`. Later walks do not compress a hot string again.
+    /// Decompresses the values that were read often since the last call, and marks them as hot. Stops when the total size of all hot
+    /// values reaches `bytes_max`. Later walks do not compress a hot value again.
     pub fn expand_hot(&mut self, keyspace: &Keyspace, worker: &mut Worker, bytes_max: u64) {
         let reads = std::mem::take(&mut *keyspace.compression.reads.lock());
         for ((db, key), count) in reads {
             if count >= HOT_READS_MIN
                 && self.hot_bytes < bytes_max
-                && let Recoded::To(blob) = recode(keyspace, worker, (db, &key), Aim::Expand, None)
+                && let Recoded::To { written_bytes, .. } =
+                    recode(keyspace, worker, (db, &key), Aim::Expand, None)
             {
                 self.hot.insert(keyspace.hasher().hash(&key).position());
-                self.hot_bytes += blob.len();
+                self.hot_bytes += written_bytes;
             }
         }
     }
 
-    /// Forgets which strings are hot (often read), so that later walks may compress them again. Returns true if there were any.
+    /// Forgets which values are hot (often read), so that later walks may compress them again. Returns true if there were any.
     pub fn forget_hot(&mut self) -> bool {
         self.hot = HashSet::new();
         std::mem::take(&mut self.hot_bytes) > 0
@@ -226,8 +240,7 @@ impl Compressor {
             (Aim::Compress, Some(0)) => walk.current != 0 && !self.refused.has(reader, blob),
             (Aim::Compress, Some(number)) => walk.leaving == Some(number),
             (Aim::Compress, None) => {
-                if !plain_of(reader, blob).is_some_and(may_shrink) || self.refused.has(reader, blob)
-                {
+                if !may_shrink(view.keyspace(), reader, blob) || self.refused.has(reader, blob) {
                     return false;
                 }
                 let is_warm = is_warm(blob.clock(reader));
@@ -242,7 +255,8 @@ impl Compressor {
 
     fn end(&mut self, keyspace: &Keyspace, worker: &mut Worker, mut walk: Walk) -> Walked {
         *keyspace.compression.counts.lock() = CompressionCounts {
-            strings: walk.users.iter().sum(),
+            strings: walk.users.iter().sum::<u64>() - walk.collections,
+            collections: walk.collections,
             saved_bytes: walk.saved_bytes,
             dictionaries: 0,
         };
@@ -289,12 +303,13 @@ impl Walk {
         Some(records)
     }
 
-    fn count(&mut self, string: Compressed<'_>) {
-        self.users[usize::from(string.number().min(DICTIONARIES))] += 1;
-        self.saved_bytes += string.len().saturating_sub(string.0.len() as u64);
+    fn count(&mut self, value: Compressed<'_>, is_collection: bool) {
+        self.users[usize::from(value.number().min(DICTIONARIES))] += 1;
+        self.collections += u64::from(is_collection);
+        self.saved_bytes += value.len().saturating_sub(value.0.len() as u64);
     }
 
-    /// Removes the dictionaries that no string uses, at the end of the walk that has confirmed this (the proof). If they cannot be removed
+    /// Removes the dictionaries that no value uses, at the end of the walk that has confirmed this (the proof). If they cannot be removed
     /// now, a later proof tries again.
     fn remove_unused(&self, keyspace: &Keyspace, worker: &mut Worker) -> Option<()> {
         let guard = keyspace.pin();
@@ -320,8 +335,8 @@ impl Walk {
     }
 }
 
-/// Returns the numbers of the dictionaries that can be removed. `users` has the number of strings that use each dictionary. If the list
-/// ends with 0, no compressed string is left at all, so the pool's layout version can be lowered too.
+/// Returns the numbers of the dictionaries that can be removed. `users` has the number of values that use each dictionary. If the list
+/// ends with 0, no compressed value is left at all, so the pool's layout version can be lowered too.
 fn unused(keyspace: &Keyspace, reader: &Reader<'_>, aim: Aim, users: &Users) -> Vec<u8> {
     let kept =
         (aim == Aim::Compress && !keyspace.is_empty()).then(|| keyspace.current_dictionary(reader));
@@ -331,79 +346,6 @@ fn unused(keyspace: &Keyspace, reader: &Reader<'_>, aim: Aim, users: &Users) -> 
         numbers.push(0);
     }
     numbers
-}
-
-/// Returns the uncompressed string of an entry, if its encoding and its size allow compression.
-fn plain_of<'a>(reader: &Reader<'a>, blob: &Blob) -> Option<&'a [u8]> {
-    let is_raw = (blob.code(), blob.encoding()) == (TypeCode::String, Encoding::Raw);
-    (is_raw && blob.len() < 2 * PLAIN_BYTES_MAX as u64).then(|| blob.value(reader))
-}
-
-enum Recoded {
-    To(Blob),
-    /// The key holds no string that compression would shrink.
-    Refused,
-    NotNow,
-}
-
-/// Compresses or expands one string. A string that uses the dictionary `leaving` is always rewritten without it.
-fn recode(
-    keyspace: &Keyspace,
-    worker: &mut Worker,
-    (db, key): (u8, &[u8]),
-    aim: Aim,
-    leaving: Option<u8>,
-) -> Recoded {
-    let (guard, slot) = (keyspace.pin(), key_slot(key));
-    let Some(mut view) =
-        keyspace.try_view(worker, &guard, Access::Slots(&[slot]), 0, LOCK_WAIT_MAX)
-    else {
-        return Recoded::NotNow;
-    };
-    let reader = view.reader();
-    let Some(here) = view.lookup(&reader, db, slot, key) else {
-        return Recoded::Refused;
-    };
-    let old = here.blob.compressed(&reader);
-    let expanded = old.and_then(|string| keyspace.try_expand(&reader, string));
-    let Some(plain) = expanded
-        .as_deref()
-        .or_else(|| plain_of(&reader, &here.blob))
-    else {
-        return Recoded::Refused;
-    };
-    if keyspace.snapshot_is_on() && key.len() + plain.len() > BESIDE_SNAPSHOT_BYTES_MAX {
-        return Recoded::NotNow;
-    }
-    let must_go = old.is_some_and(|old| aim == Aim::Expand || Some(old.number()) == leaving);
-    let stored_bytes = old
-        .filter(|_| !must_go)
-        .map_or(plain.len(), |old| old.0.len());
-    let new = (aim == Aim::Compress)
-        .then(|| keyspace.compress(&reader, plain, stored_bytes))
-        .flatten();
-    let entry = entry_of(&reader, here.found.record, &here.blob);
-    let (encoding, value) = match &new {
-        Some(value) => (entry.encoding().compressed(), &value[..]),
-        None if must_go => (entry.encoding(), plain),
-        None => return Recoded::Refused,
-    };
-    let draft = Draft {
-        code: TypeCode::String,
-        encoding,
-        clock: entry.clock(),
-        ttl_at: here.ttl_at,
-        key,
-        value,
-    };
-    let written = view.change(|change| {
-        let record = draft.write(&mut change.writer)?;
-        table::replace(&mut change.writer, &here.found, record)?;
-        change.writer.free(here.blob.at())?;
-        Ok(Blob::read(&reader, record.blob()))
-    });
-    view.commit();
-    written.map_or(Recoded::NotNow, Recoded::To)
 }
 
 /// Remembers the blobs that did not shrink when they were compressed, so that later walks skip them. It is a bitmap indexed by a hash of

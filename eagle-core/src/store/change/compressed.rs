@@ -1,0 +1,129 @@
+//! Compressing a value as it is written, and replacing an entry by the same value in another form.
+
+use super::{Change, Contents, FoundEntry, Place};
+use crate::store::blocks::{Blob, Draft};
+use crate::store::dash::{WordsMut, table};
+use crate::store::encoding::compressed::{COLLECTION_BYTES_MAX, Content};
+use crate::store::entry::{Encoding, TypeCode, ValueType};
+use crate::store::error::StoreError;
+use crate::store::keyspace::compression::AtOnce;
+
+/// Returns the part of a stored value that can be compressed as [`Content::Packed`], if there is one. Hashes whose fields may expire stay
+/// plain, because the index of expiring fields reads them.
+pub(in crate::store) fn compressible(
+    code: TypeCode,
+    encoding: Encoding,
+    value: &[u8],
+) -> Option<&[u8]> {
+    let body = match (code, encoding) {
+        (TypeCode::Extended, Encoding::EXTENDED_PACKED) => {
+            let (subtype, body) = value.split_first()?;
+            (ValueType::extended(*subtype) == ValueType::JSON).then_some(body)?
+        }
+        (TypeCode::String | TypeCode::Extended, _) => return None,
+        (_, Encoding::Listpack | Encoding::Intset) => value,
+        _ => return None,
+    };
+    (body.len() <= COLLECTION_BYTES_MAX).then_some(body)
+}
+
+impl Change<'_, '_> {
+    /// Whether a value is compressed as it is written. `is_whole` is false if the write changes only a part of the value.
+    pub(in crate::store) fn compresses_at_once(&self, is_whole: bool) -> bool {
+        let is = |at_once| self.keyspace.compression.is(at_once);
+        self.compresses
+            || is(AtOnce::All)
+            || is_whole && (is(AtOnce::Shrinking) || self.keyspace.compresses_loaded())
+    }
+
+    /// The same for the collection that is about to be written to `place`.
+    #[inline]
+    pub(in crate::store) fn compresses_collection(&self, place: &Place<'_>) -> bool {
+        let compression = &self.keyspace.compression;
+        (self.compresses || !compression.is(AtOnce::Nothing))
+            && compression.has_collections()
+            && self.compresses_at_once(place.live().is_none())
+    }
+
+    /// Compresses a value that is about to be written. Returns `None` unless the result is clearly shorter than `plain_bytes`.
+    pub(in crate::store) fn compress(
+        &self,
+        plain: (&[u8], Content),
+        plain_bytes: usize,
+    ) -> Option<Vec<u8>> {
+        let (keyspace, reader) = (self.keyspace, self.writer.reader());
+        let is = |at_once| keyspace.compression.is(at_once);
+        if (is(AtOnce::Loaded) || is(AtOnce::All))
+            && !self.writer.state.has_dictionary_words
+            && let Some(trained) = keyspace.train()
+        {
+            keyspace.adopt(&reader, &trained);
+        }
+        keyspace.compress(&reader, plain, plain_bytes)
+    }
+
+    /// Whether [`Change::put_collection`] must write the collection at `place`.
+    #[inline]
+    pub(super) fn meets_compression(&self, place: &Place<'_>) -> bool {
+        self.compresses_collection(place)
+            || place
+                .here
+                .is_some_and(|here| here.blob.is_compressed_collection())
+    }
+
+    /// Stores a value that is no string, and compresses it if that is wanted.
+    #[inline(never)]
+    pub(super) fn put_collection(
+        &mut self,
+        place: &Place<'_>,
+        draft: &Draft<'_>,
+    ) -> Result<(), StoreError> {
+        if self.compresses_collection(place)
+            && let Some(body) = compressible(draft.code, draft.encoding, draft.value)
+            && let Some(stored) = self.compress((body, Content::Packed), body.len())
+        {
+            let value = &[&draft.value[..draft.value.len() - body.len()], &stored].concat();
+            let encoding = draft.encoding.compressed();
+            return self.put(
+                place,
+                &Draft {
+                    encoding,
+                    value,
+                    ..*draft
+                },
+                Contents::Discard,
+            );
+        }
+        let old = place
+            .live()
+            .and_then(|here| here.blob.compressed_collection(&self.writer.reader()));
+        if let Some(old) = old.filter(|_| draft.encoding != Encoding::COMPRESSED_TABLE) {
+            self.writer.state.expanded_bytes += old.len();
+        }
+        self.put(place, draft, Contents::Discard)
+    }
+
+    /// Gives an entry the same value in another form. No client can notice that, so it does not count as a change. The value must have no
+    /// part that expires. Returns the new blob.
+    pub(in crate::store) fn replace_form(
+        &mut self,
+        here: &FoundEntry,
+        encoding: Encoding,
+        value: &[u8],
+    ) -> Result<Blob, StoreError> {
+        let reader = self.writer.reader();
+        let draft = Draft {
+            code: here.blob.code(),
+            encoding,
+            clock: here.blob.clock(&reader),
+            ttl_at: here.ttl_at,
+            key: here.blob.key(&reader),
+            value,
+        };
+        let record = draft.write(&mut self.writer)?;
+        self.release(&here.blob, Contents::Discard)?;
+        table::replace(&mut self.writer, &here.found, record)?;
+        self.writer.free(here.blob.at())?;
+        Ok(Blob::read(&reader, record.blob()))
+    }
+}
