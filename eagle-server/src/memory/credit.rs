@@ -43,8 +43,8 @@ const NOISE_PER_KEY: f64 = 1.0 / 4096.0;
 /// fills up before that, the evicting thread allocates the table, with at most this many bytes.
 const FIRST_GHOST_BYTES_MAX: u64 = 1 << 20;
 
-/// Keys in constant use are normally evicted last. That rule is suspended if fewer than 1 in `HOT_REST_SHARE` sampled keys are other keys,
-/// because only new keys would then be evicted.
+/// Keys with many uses normally outlast those that were just written. That rule is suspended if fewer than 1 in `HOT_REST_SHARE` sampled
+/// keys are other keys, because only new keys would then be evicted.
 const HOT_REST_SHARE: u32 = 4;
 
 /// Tracks whether ranking keys by density currently causes fewer misses than ranking them by age, with the statistics needed for that.
@@ -122,9 +122,9 @@ impl Credit {
             true => density.score(clock, bytes),
             false => density.score_by_age(clock),
         };
-        match score {
-            0 if self.are_most_hot.load(Relaxed) => density.score_by_age_alone(clock),
-            _ => score,
+        match self.are_most_hot.load(Relaxed) && score == density.score_by_age(clock) {
+            true => density.score_by_age_alone(clock),
+            false => score,
         }
     }
 
@@ -221,7 +221,9 @@ impl Round<'_> {
             books.sampled_bytes[TICKS.min(self.density.age(clock) as usize)] += bytes as f64;
             books.sampled_keys += 1.0;
             self.samples += 1;
-            self.hot_samples += u32::from(self.density.score_by_age(clock) == 0);
+            let is_favoured =
+                self.density.score_by_age(clock) < self.density.score_by_age_alone(clock);
+            self.hot_samples += u32::from(is_favoured);
         }
         self.credit.score(self.density, clock, bytes)
     }

@@ -583,7 +583,8 @@ fn while_the_append_only_file_fails_no_write_runs() {
         maximum: Some(100_000),
     };
     prlimit(Some(gated.pid()), Resource::Fsize, limit).unwrap();
-    call(gated, "SET {b}last 1").assert_no_error();
+    // This write makes the file fail, and may get the error itself.
+    let _ = call(gated, "SET {b}last 1");
     wait_until("the file to fail", LONG, || {
         gated.client().info("aof_last_write_status") == "err"
     });

@@ -354,6 +354,8 @@ fn a_full_pool_gets_its_first_backup_and_replica() {
 fn a_full_cache_gets_its_first_replica_and_keeps_its_keys() {
     let primary = Launch::eagledb()
         .option("pool-size", "24mb")
+        // No key is evicted for a backlog that would take more than half of the pool.
+        .option("pool-log-size", "16mb")
         .option("rdbcompression", "no")
         .option("maxmemory", "24mb")
         .option("maxmemory-policy", "allkeys-lru")

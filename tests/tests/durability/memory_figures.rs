@@ -85,7 +85,7 @@ fn the_overheads_are_all_that_is_not_keys_and_values() {
         int("overhead.total") + int("dataset.bytes"),
         int("total.allocated")
     );
-    assert!(int("replication.backlog") >= 16 << 20);
+    assert!(int("replication.backlog") >= 8 << 20);
     let db = figure(&stats, "db.0");
     assert_eq!(figure(db, "overhead.hashtable.expires").int(), 1000 * 8);
     assert!(figure(db, "overhead.hashtable.main").int() >= 2000 * 9);

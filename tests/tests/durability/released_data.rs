@@ -40,7 +40,11 @@ fn read_change_and_kill(recording: &Recording, server: &mut Server) {
 #[test]
 fn a_released_pool_is_served() {
     for recording in all_but(&[]) {
-        let mut server = start(&recording, "no", &["eagle.pool"]);
+        println!("opening {}", recording.name);
+        // The backlog keeps its size. A backlog that is replaced would leave many free frames.
+        let mut server = preset::eagledb().option("pool-log-size", "16mb").settle();
+        recording.unpack(server.dir(), &["eagle.pool"]);
+        server.start();
         read_change_and_kill(&recording, &mut server);
         // It has got checksums, also for the values that have not changed.
         let pool = server.dir().join("eagle.pool");

@@ -128,3 +128,12 @@ fn a_saved_clock_goes_only_to_the_key_that_had_it() {
         [100, 200, 300]
     );
 }
+
+#[test]
+fn a_key_with_many_uses_outlasts_the_keys_that_were_written_in_its_tick() {
+    let density = super::super::Density::default();
+    let (session, page) = (density.after_read(20, || 1), density.after_write(1));
+    density.set_tick(4);
+    assert!(density.score_by_age(session) < density.score_by_age(page));
+    assert!(density.score_by_age(density.after_write(1)) < density.score_by_age(session));
+}
