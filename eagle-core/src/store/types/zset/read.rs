@@ -267,6 +267,13 @@ impl<'a> ZsetRef<'_, 'a> {
                 ZsetIter(Inner::Packed(members.into_iter()))
             }
             ZsetForm::Sorted(sorted) => {
+                // Callers reserve memory for the members, and a failure to get it would end the process.
+                const UNCHECKED_MAX: u64 = 1 << 16;
+                let is_plausible = left <= UNCHECKED_MAX || left <= sorted.tree().weight(&reader);
+                assert!(
+                    is_plausible,
+                    "the pool is damaged: a sorted set has two lengths"
+                );
                 let from = if reverse { end } else { start };
                 let cursor = sorted.tree().seek_weight(&reader, from).0;
                 ZsetIter(Inner::Sorted(Ordered::new(reader, cursor, reverse, left)))
