@@ -18,7 +18,7 @@ const BLOCK_BYTES: usize = 64 << 10;
 type Block = MaybeUninit<[u8; BLOCK_BYTES]>;
 
 /// A position in the thread's blocks, to [`rewind`] to.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Mark(usize);
 
 /// Where a stored value and its decompressed form lie, one behind the other.
@@ -73,9 +73,14 @@ pub(crate) fn mark() -> Mark {
 #[inline]
 pub(crate) fn rewind(mark: Mark) {
     if USED.get() > mark.0 + BLOCK_BYTES {
-        USED.set(mark.0);
-        let _ = SCRATCH.try_with(|scratch| scratch.borrow_mut().kept.clear());
+        forget(mark);
     }
+}
+
+/// Like [`rewind`], however few the values are.
+pub(crate) fn forget(mark: Mark) {
+    USED.set(mark.0);
+    let _ = SCRATCH.try_with(|scratch| scratch.borrow_mut().kept.clear());
 }
 
 /// Frees the values of the thread's earlier pins, unless the thread is still pinned.

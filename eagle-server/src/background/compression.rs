@@ -76,7 +76,7 @@ pub(super) fn run(node: &Node, stop: &AtomicBool) {
         let lacks_room = aim == Aim::Expand && lacks_room_to_expand(node);
         if lacks_room && !has_warned {
             tracing::warn!(
-                "'string-compression undo' waits for room. Raise 'maxmemory' or 'pool-size', or delete keys"
+                "Undoing compression waits for room. Raise 'maxmemory' or 'pool-size', or delete keys"
             );
         }
         has_warned = aim == Aim::Expand && (has_warned || lacks_room);

@@ -169,15 +169,17 @@ fn a_replica_and_a_load_fit_where_their_source_fits() {
 }
 
 #[test]
-fn a_script_that_reads_many_compressed_values_keeps_few_of_them() {
+fn a_request_that_reads_many_compressed_values_keeps_few_of_them() {
     let server = launch("all").start();
     let mut client = server.client();
-    let fill =
-        "for i = 1, 10000 do redis.call('HSET', 'k' .. i, 'a', i, 'b', string.rep('x', 10000)) end";
+    let fill = "for i = 1, 10000 do redis.call('HSET', 'k' .. i, 'a', i, 'b', string.rep('x', 10000)) redis.call('RPUSH', 'ids', i) end";
     client.call(&["EVAL", fill, "0"]).assert_no_error();
     let read = "local sum = 0 for i = 1, 10000 do sum = sum + redis.call('HGET', 'k' .. i, 'a') end return sum";
     let grown = memory::growth(&server, || {
-        assert_eq!(client.call(&["EVAL", read, "0"]).int(), 50_005_000)
+        assert_eq!(client.call(&["EVAL", read, "0"]).int(), 50_005_000);
+        let sorted = call(&mut client, "SORT ids BY k*->a ALPHA DESC GET k*->a");
+        assert_eq!([0, 9999].map(|at| sorted.items()[at].text()), ["9999", "1"]);
+        call(&mut client, "DEBUG DIGEST").assert_no_error();
     });
     assert!(grown < 20 << 20, "{grown}");
 }

@@ -293,7 +293,7 @@ pub(crate) fn build<M: WordsMut>(
     lay_out(words, batch)
 }
 
-/// Like [`build`], such that a walk meets the records in this order, if [that is possible](can_have_order).
+/// Like [`build`], such that a walk meets the records in this order, if [that is possible](bucket_bits_in_order).
 pub(crate) fn build_in_order<M: WordsMut>(
     words: &mut M,
     records: impl Iterator<Item = (Hash, Record)>,
@@ -306,11 +306,15 @@ pub(crate) fn build_in_order<M: WordsMut>(
     }
 }
 
-/// Whether a table can have records with these hashes in this order. That holds for the order of each table that is no directory.
-pub(crate) fn can_have_order(hashes: impl Iterator<Item = Hash>) -> bool {
+/// The number of position bits that choose a bucket, in the table that has records with these hashes in this order. Returns `None` if no
+/// table can have that order. The order of each table that is no directory is possible.
+pub(crate) fn bucket_bits_in_order(hashes: impl Iterator<Item = Hash>) -> Option<u32> {
     let mut batch = Batch::new();
     hashes.for_each(|hash| batch.push(hash, Record::from_raw(0)));
-    image_in_order(&batch).is_some()
+    Some(match image_in_order(&batch)?.0 {
+        Form::Buckets { log2 } => log2,
+        _ => 0,
+    })
 }
 
 fn image_in_order(batch: &Batch) -> Option<(Form, Image)> {

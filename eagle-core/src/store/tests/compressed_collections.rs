@@ -75,7 +75,7 @@ fn a_scan_meets_each_field_once_although_the_table_becomes_flat() {
     let mut it = Fixture::new();
     with_table(&mut it, 200);
     let (mut all, mut met, mut cursor) = (fields(&it.free()), Fields::new(), 0);
-    for step in 0..3 {
+    for step in 0.. {
         if step == 2 {
             recode(&mut it, Aim::Compress);
         }
@@ -84,7 +84,10 @@ fn a_scan_meets_each_field_once_although_the_table_becomes_flat() {
         cursor = hash.scan(cursor, 10, &mut |name, value| {
             met.push((name.to_vec(), value.to_vec()))
         });
-        assert_eq!(cursor == 0, step == 2);
+        if cursor == 0 {
+            assert!(step > 4, "{step}");
+            break;
+        }
     }
     all.sort();
     met.sort();

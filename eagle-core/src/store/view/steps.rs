@@ -61,6 +61,20 @@ impl View<'_> {
         }
     }
 
+    /// For a command that reads any number of keys: calls `read`, and reuses the memory of the collections that it has decompressed. If
+    /// there are any, the result first passes through `copy`. No other reference that `read` has got may be used afterwards.
+    #[doc(hidden)]
+    #[inline]
+    pub fn read_briefly<T>(&self, read: impl FnOnce() -> T, copy: impl FnOnce(T) -> T) -> T {
+        let (mark, found) = (scratch::mark(), read());
+        if scratch::mark() == mark {
+            return found;
+        }
+        let copied = copy(found);
+        scratch::forget(mark);
+        copied
+    }
+
     /// The bytes of the pool that the view has taken so far, for blocks and for its undo log.
     #[doc(hidden)]
     #[inline]

@@ -5,7 +5,8 @@
 use crate::pmem::Pool;
 use crate::store::blocks::{Draft, Reader};
 use crate::store::change::{Change, Place};
-use crate::store::dash::table::can_have_order;
+use crate::store::dash::hash::POSITION_BITS;
+use crate::store::dash::table::bucket_bits_in_order;
 use crate::store::encoding::compressed::{COLLECTION_BYTES_MAX, Content};
 use crate::store::encoding::packed::{self, Packed};
 use crate::store::entry::{Encoding, Ttl, TypeCode};
@@ -33,13 +34,37 @@ fn pack(reader: &Reader<'_>, pairs: &[Pair<'_>]) -> Option<Vec<u8>> {
         .sum();
     let mut packed = Vec::new();
     if bytes <= COLLECTION_BYTES_MAX
-        && can_have_order(pairs.iter().map(|(name, _)| reader.hasher.hash(name)))
+        && bucket_bits_in_order(pairs.iter().map(|(name, _)| reader.hasher.hash(name))).is_some()
     {
         packed::pack(pairs.iter().copied(), &mut packed);
     }
     (1..=COLLECTION_BYTES_MAX)
         .contains(&packed.len())
         .then_some(packed)
+}
+
+/// Scans from `position` on, by the buckets that the table of these fields would have. Visits at least `count` fields unless the end comes
+/// first, and returns the next cursor.
+pub(super) fn scan<'a>(
+    reader: &Reader<'_>,
+    fields: Packed<'a>,
+    (position, count): (u64, usize),
+    visit: impl FnMut(Pair<'a>),
+) -> u64 {
+    let mut left = Vec::from_iter(fields.iter().map(|pair| (reader.hasher.hash(pair.0), pair)));
+    let shift =
+        POSITION_BITS - bucket_bits_in_order(left.iter().map(|(hash, _)| *hash)).unwrap_or(0);
+    left.retain(|(hash, _)| hash.position() >= position);
+    left.sort_by_key(|(hash, _)| hash.position() >> shift);
+    let last = left
+        .get(count.saturating_sub(1))
+        .map(|(hash, _)| hash.position() >> shift);
+    let end = last.map_or(1 << POSITION_BITS, |bucket| (bucket + 1) << shift);
+    let page = left
+        .into_iter()
+        .take_while(|(hash, _)| hash.position() < end);
+    page.map(|(_, pair)| pair).for_each(visit);
+    end % (1 << POSITION_BITS)
 }
 
 /// About how many bytes a table of these fields takes. The result does not depend on the table's history.

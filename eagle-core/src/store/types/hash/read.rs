@@ -3,13 +3,13 @@
 use std::cell::Cell;
 
 use super::edit::{HashForm, untimed};
-use super::timed_table;
+use super::{flat, timed_table};
 use crate::store::blocks::Reader;
 use crate::store::dash::layout::Record;
 use crate::store::encoding::packed::PackedIter;
 use crate::store::encoding::packed_timed::PackedTimedIter;
 use crate::store::entry::{Encoding, HashField};
-use crate::store::member_table::{Pair, pair};
+use crate::store::member_table::pair;
 use crate::store::view::key_ref::{self, KeyRef};
 use crate::text::same::is_same;
 
@@ -213,29 +213,27 @@ impl<'v, 'a> HashRef<'v, 'a> {
             self.fields().for_each(visit);
             return 0;
         }
-        // The table may become flat between any two steps. The scan then ends with all fields from that position on.
+        // The table may become flat between any two steps.
         let rest = Cell::new(None);
         let step = |position| {
-            let (step, flat) = self.read(Default::default(), |reader, form| match form {
+            let (step, found) = self.read(Default::default(), |reader, form| match form {
                 HashForm::Table(table) => (table.scan_step(reader, position), None),
                 HashForm::Timed(table) => (table.members().scan_step(reader, position), None),
                 HashForm::Flat(fields) => (Default::default(), Some((*fields, position))),
                 HashForm::Packed(_) | HashForm::PackedTimed(_) => Default::default(),
             });
-            rest.set(flat);
+            rest.set(found);
             step
         };
         let reader = self.at.view.reader();
         let next = key_ref::scan(cursor, count, step, &mut |record| {
             visit(timed_table::field(&reader, record));
         });
-        if let Some((fields, position)) = rest.get() {
-            let is_left = |(name, _): &Pair<'_>| {
-                position == 0 || reader.hasher.hash(name).position() >= position
-            };
-            fields.iter().filter(is_left).map(untimed).for_each(visit);
-        }
-        next
+        rest.get().map_or(next, |(fields, position)| {
+            flat::scan(&reader, fields, (position, count), |pair| {
+                visit(untimed(pair))
+            })
+        })
     }
 
     /// A random field and its value, drawn uniformly with `rng`. Needs the slot locked. Both are empty if the hash

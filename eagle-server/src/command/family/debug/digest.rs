@@ -56,7 +56,8 @@ pub(super) fn of_databases(
         view.for_each(db, &mut |entry| {
             let mut digest = Digest::default();
             digest.mix(entry.key());
-            outcome = outcome.and(mix_value(&mut digest, view, db, entry, manners));
+            let mix = || mix_value(&mut digest, view, db, entry, manners);
+            outcome = outcome.and(view.read_briefly(mix, std::convert::identity));
             whole.add_part(digest);
         });
         outcome?;

@@ -85,10 +85,13 @@ pub(super) fn look_up<'a>(
             })
         }
         Some(field) => {
-            let found = cx.view.hash(db, &key);
-            cx.note_lookup(!matches!(found, Ok(None)));
-            let value = found.ok().flatten()?.get(field)?;
-            Some(PatternValue::Bytes(Cow::Borrowed(value)))
+            let read = || {
+                let found = cx.view.hash(db, &key);
+                cx.note_lookup(!matches!(found, Ok(None)));
+                found.ok().flatten()?.get(field).map(Cow::Borrowed)
+            };
+            let copy = |value: Option<Cow<'_, [u8]>>| Some(Cow::Owned(value?.into_owned()));
+            cx.view.read_briefly(read, copy).map(PatternValue::Bytes)
         }
     }
 }
