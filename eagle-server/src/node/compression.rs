@@ -1,6 +1,6 @@
 //! Decides when a write compresses its value at once, instead of leaving that to the background thread, and when it waits for that thread.
 
-use super::{Node, unix_ms};
+use super::Node;
 use eagle_base::config::topic::StringCompression;
 use eagle_core::store::{AtOnce, Compressor};
 use parking_lot::Mutex;
@@ -39,7 +39,7 @@ pub(crate) struct InlineCompression {
     /// The same for the values of clients. This limits the growth by commands that `maxmemory` does not refuse, such as HDEL.
     written_above: AtomicU64,
     restored_bytes: AtomicU64,
-    /// The Unix time in milliseconds until which writes wait for the compressor, or 0 if none has asked for it.
+    /// The uptime in milliseconds until which writes wait for the compressor, or 0 if none has asked for it.
     awaited_until_ms: AtomicU64,
     /// Writes do not ask for the compressor before [`Node::pool_traffic`] has reached this value.
     spent_until_bytes: AtomicU64,
@@ -88,7 +88,7 @@ impl Node {
     /// Whether a write for which `maxmemory` has no room should wait, because the compressor may still make room. Asks it to do so.
     #[cold]
     pub(crate) fn awaits_compressor(&self) -> bool {
-        let (state, now_ms) = (&self.services().compression, unix_ms());
+        let (state, now_ms) = (&self.services().compression, self.uptime_ms());
         if self.config.added().load().memory.string_compression != StringCompression::Yes
             || self.holds_compressor()
             || self.keyspace.is_paging()
@@ -105,6 +105,10 @@ impl Node {
         }
     }
 
+    fn uptime_ms(&self) -> u64 {
+        self.started.elapsed().as_millis() as u64
+    }
+
     /// Whether writes have asked the compressor for room.
     pub(crate) fn is_compressor_awaited(&self) -> bool {
         self.services().compression.awaited_until_ms.load(Relaxed) != 0
@@ -112,7 +116,7 @@ impl Node {
 
     /// Lets the writes that have asked for room wait longer.
     pub(crate) fn note_compressor_gain(&self) {
-        let later = |until_ms| (until_ms != 0).then(|| unix_ms() + PATIENCE_MS);
+        let later = |until_ms| (until_ms != 0).then(|| self.uptime_ms() + PATIENCE_MS);
         let _ = (self.services().compression.awaited_until_ms).try_update(Relaxed, Relaxed, later);
     }
 
@@ -123,7 +127,7 @@ impl Node {
             self.config.load().memory.maxmemory,
         );
         if self.bounded_bytes() > maxmemory {
-            if has_left_work && unix_ms() < state.awaited_until_ms.load(Relaxed) {
+            if has_left_work && self.uptime_ms() < state.awaited_until_ms.load(Relaxed) {
                 return;
             }
             state
@@ -156,7 +160,8 @@ impl Node {
         Compressor::train(&self.keyspace);
     }
 
-    /// Applies the directives for compression, and returns the value of `string-compression`. Call this when a load of data has begun or ended, and periodically.
+    /// Applies the directives for compression, and returns the value of `string-compression`. Call this when a load of data has begun or
+    /// ended, and periodically.
     ///
     /// With `yes`, a write normally leaves compression to the background thread. It compresses its value at once in two
     /// cases:
