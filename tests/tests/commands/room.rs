@@ -221,15 +221,17 @@ fn a_snapshot_that_waits_for_a_script_does_not_keep_it_from_reusing_its_room() {
     let mut client = server.client();
     client.run_all(
         &[
-            "DEBUG POPULATE 20000",
-            "CONFIG SET rdb-key-save-delay 1000 hash-max-listpack-entries 512",
+            "DEBUG POPULATE 200000",
+            "CONFIG SET rdb-key-save-delay 50 hash-max-listpack-entries 512",
             "BGSAVE",
         ]
         .map(words),
     );
     let script = "for i = 1, 30000 do redis.call('hset', 'k', 'field:' .. i % 400, i) end";
     client.call(&["EVAL", script, "0"]).assert_no_error();
-    assert_eq!(client.info("rdb_bgsave_in_progress"), "1");
+    let [used, peak] =
+        ["used_memory", "used_memory_peak"].map(|field| number(&mut client, "memory", field));
+    assert!(peak < used + (20 << 20), "{used} and {peak}");
 }
 
 #[test]
