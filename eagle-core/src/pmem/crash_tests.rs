@@ -5,7 +5,6 @@
 //! The second half tests these tests: with the flushes or fences of any one site left out, or with lost log entries,
 //! they must fail.
 
-mod alone;
 mod bitmaps;
 mod lanes;
 mod steps;
@@ -14,8 +13,8 @@ use super::{
     Offset, Pool, RingRecord, Savepoint, Sim, Site, Tx, check,
     sim::{FnMutPrefix, Image, Muted, Replay, Survivors},
 };
+use crate::alone::alone;
 use crate::sync::pin;
-use alone::alone;
 use std::{collections::HashSet, sync::atomic::Ordering};
 
 const SIZE_MAX: u64 = 64 * 65536;
@@ -734,7 +733,10 @@ fn the_clean_flag_is_gone_before_the_first_change() {
 
 #[test]
 fn every_missing_flush_or_fence_is_noticed() {
-    alone("every_missing_flush_or_fence_is_noticed", look_without_each);
+    alone(
+        "pmem::crash_tests::every_missing_flush_or_fence_is_noticed",
+        look_without_each,
+    );
 }
 
 fn look_without_each() {

@@ -8,6 +8,8 @@ use super::btree::{self, LeafEntry};
 use super::dash::Words;
 use super::dash::layout::{NodeRef, Record};
 use super::dash::verify::{self, Visitor};
+use super::encoding::compressed::Compressed;
+use super::root::VERSION_COLLECTIONS;
 use super::trash::HEADER_BYTES;
 use crate::pmem::{Offset, Pool};
 
@@ -57,6 +59,22 @@ impl Checker<'_> {
         self.report.blocks += 1;
         self.report.bytes += block;
         true
+    }
+
+    /// Checks the compressed chunk of a list or stream. Returns whether its elements can be read. They cannot if the value is not in use any
+    /// more, because its dictionary may have been removed.
+    pub(super) fn compressed_chunk(
+        &mut self,
+        at: u64,
+        stored: Compressed<'_>,
+        is_in_use: bool,
+    ) -> bool {
+        self.needs_layout(VERSION_COLLECTIONS, at);
+        let is_readable = is_in_use && self.reader.try_expand(stored).is_some();
+        if is_in_use && !is_readable {
+            self.fault(format!("chunk {at:#x} cannot be expanded"));
+        }
+        is_readable
     }
 
     /// Reports the block at `at` if the pool's layout version would let in programs that misread the block.

@@ -171,6 +171,9 @@ impl Encoding {
     /// [`Encoding::Quicklist`] for both.
     pub(super) const TAGGED_LIST: Encoding = Encoding::Intset;
 
+    /// How a dense sorted set is stored. Callers see [`Encoding::Skiplist`].
+    pub(super) const DENSE_ZSET: Encoding = Encoding::Intset;
+
     /// In the pool, these two encodings mark a string as compressed. Callers never see them: they get [`Encoding::Raw`] and
     /// [`Encoding::Embstr`] instead.
     pub(super) const COMPRESSED_RAW: Encoding = Encoding::Listpack;

@@ -1,8 +1,8 @@
 //! Memory for decompressed values, which live as long as the thread's pin, like bytes of the pool.
 //!
-//! Each thread fills blocks from the front. Only that thread's pin protects them, so a slow thread cannot make others pile up values. The
-//! thread's next pin begins at the front again. A value that is read twice is decompressed once, so a command needs at most the plain size
-//! of the data that it reads.
+//! Each thread fills blocks from the front. Only that thread's pin protects them, so a slow thread cannot make others pile up values. A
+//! value that is read twice is decompressed once, so a command needs at most the plain size of the data that it reads. A few values outlast
+//! the pin, for the commands that go through one chunk of a list or stream. If there are more, the next pin begins at the front again.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -14,6 +14,9 @@ use crossbeam_epoch::is_pinned;
 use super::{Guard, loan};
 
 const BLOCK_BYTES: usize = 64 << 10;
+
+/// Values outlast the pin while they take at most this many bytes.
+const LASTING_BYTES_MAX: usize = 48 << 10;
 
 type Block = MaybeUninit<[u8; BLOCK_BYTES]>;
 
@@ -83,7 +86,7 @@ pub(crate) fn forget(mark: Mark) {
     let _ = SCRATCH.try_with(|scratch| scratch.borrow_mut().kept.clear());
 }
 
-/// Frees the values of the thread's earlier pins, unless the thread is still pinned.
+/// Frees the values of the thread's earlier pins, unless they are few or the thread is still pinned.
 #[inline]
 pub(super) fn release() {
     #[cold]
@@ -97,7 +100,7 @@ pub(super) fn release() {
             scratch.free_from(1);
         });
     }
-    if USED.get() != 0 && !is_pinned() {
+    if USED.get() > LASTING_BYTES_MAX && !is_pinned() {
         release_all();
     }
 }
@@ -106,7 +109,7 @@ impl Scratch {
     fn find<'g>(&self, guard: &'g Guard, name: (usize, u64), stored: &[u8]) -> Option<&'g [u8]> {
         let kept = self.kept.get(&name)?;
         let (earlier, plain) = self.bytes(guard, kept);
-        // After a rollback, another value may have the same address.
+        // Another value may have got the same address.
         (earlier == stored).then_some(plain)
     }
 

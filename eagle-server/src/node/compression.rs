@@ -2,6 +2,7 @@
 
 use super::Node;
 use eagle_base::config::topic::StringCompression;
+use eagle_base::config::{Added, Config};
 use eagle_core::store::{AtOnce, Compressor};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -24,8 +25,31 @@ const PATIENCE_MS: u64 = 5000;
 /// If the compressor could not make room, writes do not wait for it again until 1/`NEWS_SHARE` of `maxmemory` has been written or freed.
 const NEWS_SHARE: u64 = 256;
 
-/// The values of `string-compression` and `compression`.
-type Modes = (StringCompression, StringCompression);
+/// The values of the directives for compression.
+#[derive(Clone, Copy)]
+pub(crate) struct Modes {
+    strings: StringCompression,
+    all: StringCompression,
+    list_depth: u32,
+}
+
+impl Modes {
+    pub(crate) fn of(config: &Config, added: &Added) -> Modes {
+        Modes {
+            strings: added.memory.string_compression,
+            all: added.memory.compression,
+            list_depth: config.inert.list_compress_depth,
+        }
+    }
+
+    /// The mode of the compressor, which also runs for `list-compress-depth` alone.
+    fn in_effect(self) -> StringCompression {
+        match self.strings {
+            StringCompression::No if self.list_depth > 0 => StringCompression::Yes,
+            mode => mode,
+        }
+    }
+}
 
 /// A node's state for compressing values as they are written.
 #[derive(Default)]
@@ -89,7 +113,7 @@ impl Node {
     #[cold]
     pub(crate) fn awaits_compressor(&self) -> bool {
         let (state, now_ms) = (&self.services().compression, self.uptime_ms());
-        if self.config.added().load().memory.string_compression != StringCompression::Yes
+        if self.configured_modes().in_effect() != StringCompression::Yes
             || self.holds_compressor()
             || self.keyspace.is_paging()
             || self.pool_traffic() < state.spent_until_bytes.load(Relaxed)
@@ -103,6 +127,10 @@ impl Node {
             }
             Err(until_ms) => now_ms < until_ms,
         }
+    }
+
+    fn configured_modes(&self) -> Modes {
+        Modes::of(&self.config.load(), &self.config.added().load())
     }
 
     fn uptime_ms(&self) -> u64 {
@@ -160,7 +188,7 @@ impl Node {
         Compressor::train(&self.keyspace);
     }
 
-    /// Applies the directives for compression, and returns the value of `string-compression`. Call this when a load of data has begun or
+    /// Applies the directives for compression, and returns the compressor's mode. Call this when a load of data has begun or
     /// ended, and periodically.
     ///
     /// With `yes`, a write normally leaves compression to the background thread. It compresses its value at once in two
@@ -172,18 +200,18 @@ impl Node {
         self.apply_compression(None)
     }
 
-    /// Like [`Node::follow_compression`], with `new` values of `string-compression` and `compression` that are not in the configuration yet.
+    /// Like [`Node::follow_compression`], with `new` values that are not in the configuration yet.
     pub(crate) fn apply_compression(&self, new: Option<Modes>) -> StringCompression {
         // The lock is held to the end, so that no thread overwrites a newer setting with an older one.
         let mut modes = self.services().compression.modes.lock();
         *modes = new.or(*modes);
-        let (mode, of_all) = modes.unwrap_or_else(|| {
-            let memory = &self.config.added().load().memory;
-            (memory.string_compression, memory.compression)
-        });
+        let set = modes.unwrap_or_else(|| self.configured_modes());
+        let mode = set.in_effect();
         let is_on = |mode| matches!(mode, StringCompression::Yes | StringCompression::All);
         self.keyspace
-            .compress_collections(is_on(mode) && is_on(of_all));
+            .compress_collections(is_on(set.strings) && is_on(set.all));
+        (self.keyspace)
+            .compress_lists(set.list_depth * u32::from(is_on(mode)), mode != set.strings);
         self.keyspace.compress_at_once(match mode {
             StringCompression::All => AtOnce::All,
             StringCompression::Yes if self.loading.current().is_some() => AtOnce::Loaded,
@@ -197,7 +225,7 @@ impl Node {
             bytes => bytes.min(pool_bytes),
         };
         // `string-compression` alone compresses a load from its start.
-        let starts_plain = is_on(of_all) && !self.keyspace.is_paging();
+        let starts_plain = (is_on(set.all) || !is_on(set.strings)) && !self.keyspace.is_paging();
         (self.keyspace).compress_loaded_above(u64::from(starts_plain) * maxmemory / RESTORED_SHARE);
         let state = &self.services().compression;
         for (above, bytes) in [

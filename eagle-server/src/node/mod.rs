@@ -1,7 +1,7 @@
 //! The state of one node: `Node` is shared by all threads, `Thread` belongs to one worker thread.
 
 pub(crate) mod archiving;
-mod compression;
+pub(crate) mod compression;
 pub(crate) mod cursors;
 pub(crate) mod debug_sleep;
 pub(crate) mod lasting_slots;

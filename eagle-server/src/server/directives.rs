@@ -2,6 +2,7 @@
 
 use crate::command;
 use crate::node::Node;
+use crate::node::compression::Modes;
 use crate::session::Observer;
 use eagle_base::config::special::EventClasses;
 use eagle_base::config::topic::Policy;
@@ -101,23 +102,21 @@ fn follow_term_rules(node: &Node) {
 fn follow_compression(node: &Arc<Node>) {
     node.follow_compression();
     let weak = Arc::downgrade(node);
-    node.config
-        .on_apply_added(&["compression", "string-compression"], move |change| {
+    node.config.on_apply_added(
+        &["compression", "string-compression", "list-compress-depth"],
+        move |change| {
             let memory = &mut change.new.added.memory;
-            if !change.is_undo
-                && change
-                    .directives
-                    .iter()
-                    .all(|it| it.name != "string-compression")
-            {
+            let is_set = |name| change.directives.iter().any(|it| it.name == name);
+            if !change.is_undo && is_set("compression") && !is_set("string-compression") {
                 memory.string_compression = memory.compression;
             }
             if let Some(node) = weak.upgrade() {
-                node.apply_compression(Some((memory.string_compression, memory.compression)));
+                node.apply_compression(Some(Modes::of(&change.new.config, &change.new.added)));
                 node.wake_background();
             }
             Ok(())
-        });
+        },
+    );
 }
 
 /// Loads the locale of `locale-collate`. CONFIG SET refuses a missing one, but that does not keep a server from starting.

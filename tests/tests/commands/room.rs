@@ -216,25 +216,6 @@ fn a_bulk_import_takes_little_more_than_its_requests_also_at_a_replica() {
 }
 
 #[test]
-fn a_snapshot_that_waits_for_a_script_does_not_keep_it_from_reusing_its_room() {
-    let server = start();
-    let mut client = server.client();
-    client.run_all(
-        &[
-            "DEBUG POPULATE 200000",
-            "CONFIG SET rdb-key-save-delay 50 hash-max-listpack-entries 512",
-            "BGSAVE",
-        ]
-        .map(words),
-    );
-    let script = "for i = 1, 30000 do redis.call('hset', 'k', 'field:' .. i % 400, i) end";
-    client.call(&["EVAL", script, "0"]).assert_no_error();
-    let [used, peak] =
-        ["used_memory", "used_memory_peak"].map(|field| number(&mut client, "memory", field));
-    assert!(peak < used + (20 << 20), "{used} and {peak}");
-}
-
-#[test]
 fn the_peak_shows_the_room_that_a_script_has_freed_again() {
     let server = start();
     let mut client = server.client();

@@ -332,17 +332,19 @@ fn a_move_to_a_server_without_compression_counts_the_plain_size() {
         .option("list-compress-depth", "1")
         .option("repl-diskless-sync-delay", "0")
         .start();
-    let new = preset::eagledb().start();
-    let said = admin::run(&[
-        "move",
-        "--from",
-        &old.address(),
-        "--to",
-        &new.address(),
-        "--check",
-    ])
-    .success();
-    assert!(said.contains("compresses long lists"), "{said}");
+    for (mode, depth, may_grow) in [("no", "0", true), ("no", "2", false), ("yes", "0", false)] {
+        let new = launch(mode).option("list-compress-depth", depth).start();
+        let said = admin::run(&[
+            "move",
+            "--from",
+            &old.address(),
+            "--to",
+            &new.address(),
+            "--check",
+        ])
+        .success();
+        assert_eq!(said.contains("compresses long lists"), may_grow, "{said}");
+    }
 }
 
 #[test]

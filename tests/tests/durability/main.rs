@@ -18,6 +18,7 @@ mod busy_machine;
 mod chance;
 mod comparisons;
 mod compressed_collections;
+mod compressed_queues;
 mod compression;
 mod copied_pools;
 mod damaged_append_only;

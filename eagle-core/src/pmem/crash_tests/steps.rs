@@ -128,7 +128,7 @@ fn script() -> Script {
 #[test]
 fn a_transaction_that_reuses_its_blocks_survives_any_crash() {
     alone(
-        "steps::a_transaction_that_reuses_its_blocks_survives_any_crash",
+        "pmem::crash_tests::steps::a_transaction_that_reuses_its_blocks_survives_any_crash",
         || {
             let sim = Sim::new(SIZE_MAX, 2);
             let spans = run(&sim, &script());

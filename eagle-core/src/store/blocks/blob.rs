@@ -224,6 +224,17 @@ impl Blob {
             && self.code() != TypeCode::String
     }
 
+    /// Whether the value is a [dense](crate::store::types::zset::dense) sorted set.
+    #[inline]
+    pub(in crate::store) fn is_dense(&self) -> bool {
+        self.code() == TypeCode::Zset && self.encoding() == Encoding::DENSE_ZSET
+    }
+
+    /// The number of the value's dictionary, if the value has a form that only compression gives. It is 0 if there is no dictionary.
+    pub(in crate::store) fn dictionary(&self, reader: &Reader<'_>) -> Option<u8> {
+        (self.compressed(reader).map(Compressed::number)).or(self.is_dense().then_some(0))
+    }
+
     /// The stored value, without the subtype of an extended one.
     #[inline]
     pub(in crate::store) fn body<'a>(&self, reader: &Reader<'a>) -> &'a [u8] {
@@ -248,6 +259,7 @@ impl Blob {
             (TypeCode::String, Encoding::COMPRESSED_EMBSTR) => Encoding::Embstr,
             (TypeCode::String, encoding) => encoding,
             (TypeCode::Hash, Encoding::COMPRESSED_TABLE) => Encoding::Hashtable,
+            (TypeCode::Zset, Encoding::DENSE_ZSET) => Encoding::Skiplist,
             (_, Encoding::COMPRESSED_PACKED) => Encoding::Listpack,
             (_, Encoding::COMPRESSED_INTSET) => Encoding::Intset,
             (_, encoding) => encoding,

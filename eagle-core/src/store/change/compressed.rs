@@ -6,6 +6,7 @@ use crate::store::dash::{WordsMut, table};
 use crate::store::encoding::compressed::{COLLECTION_BYTES_MAX, Content};
 use crate::store::entry::{Encoding, TypeCode, ValueType};
 use crate::store::error::StoreError;
+use crate::store::keyspace::Keyspace;
 use crate::store::keyspace::compression::AtOnce;
 
 /// Returns the part of a stored value that can be compressed as [`Content::Packed`], if there is one. Hashes whose fields may expire stay
@@ -20,14 +21,16 @@ pub(in crate::store) fn compressible(
             let (subtype, body) = value.split_first()?;
             (ValueType::extended(*subtype) == ValueType::JSON).then_some(body)?
         }
-        (TypeCode::String | TypeCode::Extended, _) => return None,
+        (TypeCode::String | TypeCode::Extended, _) | (TypeCode::Zset, Encoding::DENSE_ZSET) => {
+            return None;
+        }
         (_, Encoding::Listpack | Encoding::Intset) => value,
         _ => return None,
     };
     (body.len() <= COLLECTION_BYTES_MAX).then_some(body)
 }
 
-impl Change<'_, '_> {
+impl<'a> Change<'_, 'a> {
     /// Whether a value is compressed as it is written. `is_whole` is false if the write changes only a part of the value.
     pub(in crate::store) fn compresses_at_once(&self, is_whole: bool) -> bool {
         let is = |at_once| self.keyspace.compression.is(at_once);
@@ -39,27 +42,31 @@ impl Change<'_, '_> {
     /// The same for the collection that is about to be written to `place`.
     #[inline]
     pub(in crate::store) fn compresses_collection(&self, place: &Place<'_>) -> bool {
-        let compression = &self.keyspace.compression;
-        (self.compresses || !compression.is(AtOnce::Nothing))
-            && compression.has_collections()
-            && self.compresses_at_once(place.live().is_none())
+        self.compressing(Content::Packed, place.live().is_none())
+            .is_some()
     }
 
-    /// Compresses a value that is about to be written. Returns `None` unless the result is clearly shorter than `plain_bytes`.
+    /// Returns the keyspace, to compress with, if such content is compressed as it is written.
+    #[inline]
+    pub(in crate::store) fn compressing(
+        &self,
+        content: Content,
+        is_whole: bool,
+    ) -> Option<&'a Keyspace> {
+        let compression = &self.keyspace.compression;
+        let is_on =
+            (self.compresses || !compression.is(AtOnce::Nothing)) && compression.takes(content);
+        (is_on && self.compresses_at_once(is_whole)).then_some(self.keyspace)
+    }
+
+    /// See [`Keyspace::compress_written`].
     pub(in crate::store) fn compress(
         &self,
         plain: (&[u8], Content),
         plain_bytes: usize,
     ) -> Option<Vec<u8>> {
-        let (keyspace, reader) = (self.keyspace, self.writer.reader());
-        let is = |at_once| keyspace.compression.is(at_once);
-        if (is(AtOnce::Loaded) || is(AtOnce::All))
-            && !self.writer.state.has_dictionary_words
-            && let Some(trained) = keyspace.train()
-        {
-            keyspace.adopt(&reader, &trained);
-        }
-        keyspace.compress(&reader, plain, plain_bytes)
+        self.keyspace
+            .compress_written(&self.writer, plain, plain_bytes)
     }
 
     /// Whether [`Change::put_collection`] must write the collection at `place`.

@@ -8,6 +8,7 @@
 //! code calls the second walk a *proof*. All slots are locked at the beginning and at the end of a proof. In between, a writer may store a
 //! value at a place that the walk has already passed. Such a writer marks the value's dictionary as used.
 
+mod chunks;
 mod recode;
 
 use std::collections::HashSet;
@@ -17,13 +18,16 @@ use std::time::Duration;
 use super::blocks::{Blob, Reader};
 use super::dash::layout::Record;
 use super::dash::walk;
-use super::encoding::compressed::Compressed;
+use super::entry::{Encoding, TypeCode};
 use super::keyspace::compression::CompressionCounts;
 use super::keyspace::{Keyspace, Worker};
 use super::locks::Access;
 use super::root::DICTIONARIES;
+use super::types::chunked::Chunked;
+use super::types::zset::dense;
 use super::view::View;
 use super::{DATABASES_MAX, SLOTS};
+use chunks::Visit;
 use recode::{Recoded, may_shrink, recode};
 
 const LOCK_WAIT_MAX: Duration = Duration::from_millis(2);
@@ -66,7 +70,7 @@ pub struct Walked {
 #[derive(Default)]
 pub struct Compressor {
     walk: Option<Walk>,
-    /// For each dictionary, the number of values that used it, as counted by the last complete walk.
+    /// For each dictionary, the number of values and chunks that used it, as counted by the last complete walk.
     users: Option<Users>,
     refused: Refused,
     /// The hashes of the keys whose values were decompressed because they are read often. `hot_bytes` is the total size of these values.
@@ -88,7 +92,10 @@ struct Walk {
     /// walk compresses its values again without it, so that its number can be reused.
     current: u8,
     leaving: Option<u8>,
+    /// The lists and streams of the last bucket that are still to be visited.
+    visits: Vec<Visit>,
     users: Users,
+    strings: u64,
     collections: u64,
     saved_bytes: u64,
     done: Walked,
@@ -127,6 +134,13 @@ impl Compressor {
         let bytes_max = walk.done.freed_bytes + walk.done.written_bytes + STEP_BYTES;
         let (reader, mut looks) = (view.reader(), 0);
         while looks < STEP_LOOKS && walk.done.freed_bytes + walk.done.written_bytes < bytes_max {
+            if let Some(mut visit) = walk.visits.pop() {
+                let taken = self.visit((keyspace, worker), &mut walk, &mut visit, is_warm);
+                walk.visits
+                    .extend(Some(visit).filter(|visit| !visit.is_over()));
+                looks += taken.unwrap_or(STEP_LOOKS);
+                continue;
+            }
             let db = walk.db;
             if usize::from(db) == DATABASES_MAX {
                 return Some(self.end(keyspace, worker, walk));
@@ -137,29 +151,37 @@ impl Compressor {
             looks += 1 + records.len();
             for record in records {
                 let mut blob = Blob::read(&reader, record.blob());
-                if self.wants(&view, &mut walk, &blob, is_warm) {
+                if let Some(value) = Chunked::of(&reader, &blob) {
+                    if keyspace.may_have_compressed_collections()
+                        || keyspace.compression.takes(value.content())
+                    {
+                        walk.visits.push(Visit::new(db, blob.key(&reader)));
+                    }
+                } else if self.wants(&view, &mut walk, &blob, is_warm) {
                     match recode(keyspace, worker, (db, blob.key(&reader)), aim, walk.leaving) {
                         Recoded::To {
                             new,
                             freed_bytes,
                             written_bytes,
                         } => {
-                            walk.done.freed_bytes += freed_bytes;
-                            walk.done.written_bytes += written_bytes;
-                            self.has_gained |= written_bytes < freed_bytes;
+                            self.count_rewrite(&mut walk, freed_bytes, written_bytes);
                             blob = new;
                         }
-                        Recoded::Refused => self.refused.insert(&reader, &blob),
+                        Recoded::Refused => self.refused.insert(Refused::place_of(&reader, &blob)),
                         Recoded::NotNow => walk.done.has_left_work = true,
                     }
                 }
-                if let Some(value) = blob.compressed(&reader) {
-                    walk.count(value, blob.is_compressed_collection());
-                }
+                walk.count_entry(&reader, &blob);
             }
         }
         self.walk = Some(walk);
         None
+    }
+
+    fn count_rewrite(&mut self, walk: &mut Walk, freed_bytes: u64, written_bytes: u64) {
+        walk.done.freed_bytes += freed_bytes;
+        walk.done.written_bytes += written_bytes;
+        self.has_gained |= written_bytes < freed_bytes;
     }
 
     /// Trains a new dictionary if it is time for that. The new dictionary becomes the current one if it compresses better.
@@ -178,11 +200,14 @@ impl Compressor {
     pub fn expand_hot(&mut self, keyspace: &Keyspace, worker: &mut Worker, bytes_max: u64) {
         let reads = std::mem::take(&mut *keyspace.compression.reads.lock());
         for ((db, key), count) in reads {
-            if count >= HOT_READS_MIN
-                && self.hot_bytes < bytes_max
-                && let Recoded::To { written_bytes, .. } =
-                    recode(keyspace, worker, (db, &key), Aim::Expand, None)
-            {
+            if count < HOT_READS_MIN || self.hot_bytes >= bytes_max {
+                continue;
+            }
+            let written = match recode(keyspace, worker, (db, &key), Aim::Expand, None) {
+                Recoded::To { written_bytes, .. } => Some(written_bytes),
+                _ => chunks::expand_ends(keyspace, worker, (db, &key), bytes_max - self.hot_bytes),
+            };
+            if let Some(written_bytes) = written.filter(|bytes| *bytes > 0) {
                 self.hot.insert(keyspace.hasher().hash(&key).position());
                 self.hot_bytes += written_bytes;
             }
@@ -203,6 +228,7 @@ impl Compressor {
             keyspace.current_dictionary(&reader),
         );
         self.refused.renew(current);
+        keyspace.compression.is_proving.store(false, Relaxed);
         let mut walk = Walk {
             aim,
             current,
@@ -220,6 +246,7 @@ impl Compressor {
             && let Some(_locks) = keyspace.try_lock(Access::All, 10 * LOCK_WAIT_MAX)
         {
             keyspace.compression.missed.store(0, Relaxed);
+            keyspace.compression.is_proving.store(true, Relaxed);
             walk.is_proof = true;
         }
         walk
@@ -234,13 +261,13 @@ impl Compressor {
         is_warm: &dyn Fn(u32) -> bool,
     ) -> bool {
         let reader = &view.reader();
-        match (walk.aim, blob.compressed(reader).map(Compressed::number)) {
-            (Aim::Count, _) => false,
-            (Aim::Expand, number) => number.is_some(),
-            (Aim::Compress, Some(0)) => walk.current != 0 && !self.refused.has(reader, blob),
-            (Aim::Compress, Some(number)) => walk.leaving == Some(number),
+        let is_refused = || self.refused.has(Refused::place_of(reader, blob));
+        match (walk.aim, blob.dictionary(reader)) {
+            (aim, Some(_)) if blob.is_dense() => aim == Aim::Expand,
+            (_, Some(number)) => walk.wants_again(number, is_refused),
+            (Aim::Count | Aim::Expand, None) => false,
             (Aim::Compress, None) => {
-                if !may_shrink(view.keyspace(), reader, blob) || self.refused.has(reader, blob) {
+                if !may_shrink(view.keyspace(), reader, blob) || is_refused() {
                     return false;
                 }
                 let is_warm = is_warm(blob.clock(reader));
@@ -255,7 +282,7 @@ impl Compressor {
 
     fn end(&mut self, keyspace: &Keyspace, worker: &mut Worker, mut walk: Walk) -> Walked {
         *keyspace.compression.counts.lock() = CompressionCounts {
-            strings: walk.users.iter().sum::<u64>() - walk.collections,
+            strings: walk.strings,
             collections: walk.collections,
             saved_bytes: walk.saved_bytes,
             dictionaries: 0,
@@ -263,6 +290,7 @@ impl Compressor {
         self.users = Some(walk.users);
         if walk.is_proof {
             walk.remove_unused(keyspace, worker);
+            keyspace.compression.is_proving.store(false, Relaxed);
         }
         let guard = keyspace.pin();
         let reader = keyspace.reader(&guard);
@@ -303,10 +331,37 @@ impl Walk {
         Some(records)
     }
 
-    fn count(&mut self, value: Compressed<'_>, is_collection: bool) {
-        self.users[usize::from(value.number().min(DICTIONARIES))] += 1;
-        self.collections += u64::from(is_collection);
-        self.saved_bytes += value.len().saturating_sub(value.0.len() as u64);
+    /// Whether the walk should rewrite a value or chunk that was compressed with the dictionary `number`.
+    fn wants_again(&self, number: u8, is_refused: impl FnOnce() -> bool) -> bool {
+        match (self.aim, number) {
+            (Aim::Count, _) => false,
+            (Aim::Expand, _) => true,
+            (Aim::Compress, 0) => self.current != 0 && !is_refused(),
+            (Aim::Compress, _) => self.leaving == Some(number),
+        }
+    }
+
+    fn count_entry(&mut self, reader: &Reader<'_>, blob: &Blob) {
+        match blob.compressed(reader) {
+            Some(value) => self.count(
+                value.number(),
+                value.len().saturating_sub(value.0.len() as u64),
+            ),
+            None if blob.is_dense() => self.count(
+                0,
+                dense::large_bytes(reader, blob).saturating_sub(blob.len()),
+            ),
+            None => return,
+        }
+        match blob.code() {
+            TypeCode::String => self.strings += 1,
+            _ => self.collections += 1,
+        }
+    }
+
+    fn count(&mut self, dictionary: u8, saved_bytes: u64) {
+        self.users[usize::from(dictionary.min(DICTIONARIES))] += 1;
+        self.saved_bytes += saved_bytes;
     }
 
     /// Removes the dictionaries that no value uses, at the end of the walk that has confirmed this (the proof). If they cannot be removed
@@ -328,7 +383,8 @@ impl Walk {
         view.change(|change| keyspace.drop_dictionaries(&mut change.writer, &numbers))
             .ok()?;
         let _locks = view.commit_locked(None);
-        if is_all_plain && keyspace.dictionaries(&reader).is_empty() {
+        // Earlier releases would misread the compressed chunks of a list in the trash.
+        if is_all_plain && keyspace.dictionaries(&reader).is_empty() && !keyspace.has_trash() {
             keyspace.lower_layout(&guard).ok()?;
         }
         Some(())
@@ -371,20 +427,28 @@ impl Refused {
         }
     }
 
-    fn place(reader: &Reader<'_>, blob: &Blob) -> (usize, u8) {
-        let hash = crc32c::crc32c_append((blob.at() + blob.len()) as u32, blob.key(reader));
+    /// The byte and the bit for a block of a key. `block` differs between blocks, and changes with their content.
+    fn place(key: &[u8], block: u64) -> (usize, u8) {
+        let hash = crc32c::crc32c_append(block as u32, key);
         ((hash >> 3) as usize % Refused::BYTES, 1 << (hash & 7))
     }
 
-    fn insert(&mut self, reader: &Reader<'_>, blob: &Blob) {
-        let (index, bit) = Refused::place(reader, blob);
+    fn place_of(reader: &Reader<'_>, blob: &Blob) -> (usize, u8) {
+        // The blob of a table stays the same when the table changes.
+        let members = match blob.encoding() {
+            Encoding::Hashtable | Encoding::Skiplist => recode::members(reader, blob),
+            _ => 0,
+        };
+        Refused::place(blob.key(reader), blob.at() + blob.len() + members)
+    }
+
+    fn insert(&mut self, (index, bit): (usize, u8)) {
         self.bits.resize(Refused::BYTES, 0);
         self.bits[index] |= bit;
         self.count += 1;
     }
 
-    fn has(&self, reader: &Reader<'_>, blob: &Blob) -> bool {
-        let (index, bit) = Refused::place(reader, blob);
+    fn has(&self, (index, bit): (usize, u8)) -> bool {
         self.bits.get(index).is_some_and(|byte| byte & bit != 0)
     }
 }

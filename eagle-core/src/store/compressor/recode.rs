@@ -4,8 +4,9 @@ use std::borrow::Cow;
 
 use super::{Aim, LOCK_WAIT_MAX};
 use crate::store::blocks::{Blob, Reader};
+use crate::store::change::FoundEntry;
 use crate::store::change::compressed::compressible;
-use crate::store::encoding::compressed::{Content, PLAIN_BYTES_MAX};
+use crate::store::encoding::compressed::{Compressed, Content, PLAIN_BYTES_MAX};
 use crate::store::encoding::packed::Packed;
 use crate::store::entry::{Encoding, TypeCode};
 use crate::store::key_slot;
@@ -13,6 +14,8 @@ use crate::store::keyspace::{Keyspace, Worker};
 use crate::store::locks::Access;
 use crate::store::member_table::MemberTable;
 use crate::store::types::hash::flat;
+use crate::store::types::zset::dense;
+use crate::store::view::View;
 
 /// While a snapshot runs, the compressor does not rewrite tables, nor entries that are longer than this. The reason is that the snapshot
 /// uses the form and size of an entry to decide whether to copy it in pieces, and a rewrite changes them.
@@ -51,13 +54,34 @@ fn plain_of<'a>(reader: &Reader<'a>, blob: &Blob) -> Option<&'a [u8]> {
 /// A quick test, without a lock, of whether the plain value in an entry is worth compressing.
 pub(super) fn may_shrink(keyspace: &Keyspace, reader: &Reader<'_>, blob: &Blob) -> bool {
     match content_of(blob) {
-        Content::Packed | Content::Table if !keyspace.compression.has_collections() => false,
-        Content::Table => MemberTable::read(reader, blob).len(reader) <= flat::FIELDS_MAX,
+        content if !keyspace.compression.takes(content) => false,
+        _ if blob.encoding() == Encoding::Skiplist => members(reader, blob) <= dense::MEMBERS_MAX,
+        Content::Table => members(reader, blob) <= flat::FIELDS_MAX,
         content => plain_of(reader, blob).is_some_and(|plain| content.may_shrink(plain)),
     }
 }
 
-/// A value that uses the dictionary `leaving` is always rewritten without it.
+/// The number of members of a hash that is a table, or of a large sorted set. Their headers begin alike.
+pub(super) fn members(reader: &Reader<'_>, blob: &Blob) -> u64 {
+    MemberTable::read(reader, blob).len(reader)
+}
+
+/// Decides the form of a value or chunk: `None` if it stays as it is, and `Some(None)` if it must become plain. `old` is its present form,
+/// if that is compressed. A value that uses the dictionary `leaving` is always rewritten without it.
+pub(super) fn new_form(
+    (keyspace, reader): (&Keyspace, &Reader<'_>),
+    (plain, plain_bytes): ((&[u8], Content), usize),
+    old: Option<Compressed<'_>>,
+    (aim, leaving): (Aim, Option<u8>),
+) -> Option<Option<Vec<u8>>> {
+    let must_go = old.is_some_and(|old| aim == Aim::Expand || Some(old.number()) == leaving);
+    let stored_bytes = (old.filter(|_| !must_go)).map_or(plain_bytes, |old| old.0.len());
+    let new = (aim == Aim::Compress)
+        .then(|| keyspace.compress(reader, plain, stored_bytes))
+        .flatten();
+    (new.is_some() || must_go).then_some(new)
+}
+
 pub(super) fn recode(
     keyspace: &Keyspace,
     worker: &mut Worker,
@@ -76,13 +100,16 @@ pub(super) fn recode(
         return Recoded::Refused;
     };
     let (blob, content) = (here.blob, content_of(&here.blob));
+    if blob.plain_encoding() == Encoding::Skiplist {
+        return recode_sorted_set(view, &here, aim);
+    }
     let (old, is_table) = (blob.compressed(&reader), content == Content::Table);
     if is_table && keyspace.snapshot_is_on() {
         return Recoded::NotNow;
     }
     let plain = match old {
         Some(old) => reader.try_expand(old).map(Cow::Owned),
-        None if content != Content::String && !keyspace.compression.has_collections() => None,
+        None if !keyspace.compression.takes(content) => None,
         None if is_table => {
             flat::fields_of(&reader, MemberTable::read(&reader, &blob)).map(Cow::Owned)
         }
@@ -100,15 +127,10 @@ pub(super) fn recode(
     } else {
         0
     };
-    let must_go = old.is_some_and(|old| aim == Aim::Expand || Some(old.number()) == leaving);
-    let stored_bytes =
-        (old.filter(|_| !must_go)).map_or(plain.len().max(table_bytes as usize), |old| old.0.len());
-    let new = (aim == Aim::Compress)
-        .then(|| keyspace.compress(&reader, (&plain, content), stored_bytes))
-        .flatten();
-    if new.is_none() && !must_go {
+    let sized = ((&plain[..], content), plain.len().max(table_bytes as usize));
+    let Some(new) = new_form((keyspace, &reader), sized, old, (aim, leaving)) else {
         return Recoded::Refused;
-    }
+    };
     let (encoding, stored) = (blob.plain_encoding(), blob.value(&reader));
     let subtype = &stored[..stored.len() - blob.body(&reader).len()];
     let written = view.change(|change| match &new {
@@ -127,5 +149,31 @@ pub(super) fn recode(
         new,
         freed_bytes: bytes(&blob),
         written_bytes: bytes(&new),
+    })
+}
+
+/// Changes a sorted set between the large and the dense form.
+fn recode_sorted_set(mut view: View<'_>, here: &FoundEntry, aim: Aim) -> Recoded {
+    let (reader, blob) = (view.reader(), here.blob);
+    if view.keyspace().snapshot_is_on() {
+        return Recoded::NotNow;
+    }
+    let written = match aim {
+        Aim::Expand if blob.is_dense() => view.change(|change| change.make_large(here)),
+        Aim::Compress => match dense::pack_large(&reader, &blob) {
+            Some(packed) => view.change(|change| change.make_dense(here, &packed)),
+            None => return Recoded::Refused,
+        },
+        _ => return Recoded::Refused,
+    };
+    view.commit();
+    written.map_or(Recoded::NotNow, |new| {
+        let large_bytes = dense::large_bytes(&reader, if new.is_dense() { &new } else { &blob });
+        let bytes = |blob: &Blob| blob.len() + if blob.is_apart() { large_bytes } else { 0 };
+        Recoded::To {
+            new,
+            freed_bytes: bytes(&blob),
+            written_bytes: bytes(&new),
+        }
     })
 }

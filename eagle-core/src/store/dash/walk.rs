@@ -146,6 +146,28 @@ pub(crate) fn scan_reading<W: Words>(
     after_bucket(node, position)
 }
 
+/// Scans members that are in no table, as if they were in one with `bucket_bits` bits for the bucket. So the scan can go on in a table.
+/// Visits at least `count` members from `position` on, unless the end comes first. Returns the next position, or 0 after the last.
+pub(crate) fn scan_flat<T>(
+    mut left: Vec<(Hash, T)>,
+    bucket_bits: u32,
+    (position, count): (u64, usize),
+    visit: impl FnMut(T),
+) -> u64 {
+    let shift = POSITION_BITS - bucket_bits;
+    left.retain(|(hash, _)| hash.position() >= position);
+    left.sort_by_key(|(hash, _)| hash.position() >> shift);
+    let last = left
+        .get(count.saturating_sub(1))
+        .map(|(hash, _)| hash.position() >> shift);
+    let end = last.map_or(1 << POSITION_BITS, |bucket| (bucket + 1) << shift);
+    let page = left
+        .into_iter()
+        .take_while(|(hash, _)| hash.position() < end);
+    page.map(|(_, member)| member).for_each(visit);
+    end % (1 << POSITION_BITS)
+}
+
 /// A cheaper step than [`scan`], for samples: it visits the records that lie in the bucket, whatever their home, and may leave out
 /// those without the `meta` bits. So a walk can miss records if the table changes its form.
 pub(crate) fn skim<W: Words>(

@@ -129,8 +129,9 @@ fn header_bytes(descriptor: u8) -> usize {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::store) enum Content {
     String,
-    /// A packed collection or JSON document.
+    /// A packed collection, a JSON document, or the node of a stream.
     Packed,
+    ListChunk,
     /// The fields of a hash that is a table, in the format of a packed hash.
     Table,
 }
@@ -154,8 +155,11 @@ impl Content {
             seen.iter().map(|word| word.count_ones()).sum::<u32>() <= DIFFERENT_MAX
         };
         match self {
-            Content::String => plain.len() <= PLAIN_BYTES_MAX && has_pattern(last / 2),
-            Content::Packed => [0, last / 2, last].into_iter().any(has_pattern),
+            _ if plain.len() > PLAIN_BYTES_MAX => false,
+            Content::String => has_pattern(last / 2),
+            Content::Packed | Content::ListChunk => {
+                [0, last / 2, last].into_iter().any(has_pattern)
+            }
             Content::Table => true,
         }
     }

@@ -1,9 +1,12 @@
 //! RENAME, MOVE and COPY: puts an entry under another key or in another database.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use crate::store::blocks::{Blob, Draft, Reader};
 use crate::store::change::{Change, Contents, FoundEntry, Place};
 use crate::store::error::StoreError;
-use crate::store::types;
+use crate::store::keyspace::compression::DictionarySet;
+use crate::store::types::{self, chunked::Chunked};
 use crate::store::view::View;
 
 /// A database and a key in it.
@@ -96,9 +99,18 @@ impl Change<'_, '_> {
     /// If `blob` holds a compressed value, marks the value's dictionary as used. Call this when a value moves to another key. Otherwise
     /// the compressor's walk could miss the value, and remove its dictionary.
     fn note_placed(&self, blob: &Blob) {
-        if let Some(string) = blob.compressed(&self.writer.reader()) {
-            self.keyspace.compression.note_placed(string);
+        /// With more chunks, all dictionaries count as used. That only puts off their removal.
+        const CHUNKS_MAX: usize = 4096;
+        let (compression, reader) = (&self.keyspace.compression, self.writer.reader());
+        if !compression.is_proving.load(Relaxed) {
+            return;
         }
+        compression.note_placed(match Chunked::of(&reader, blob) {
+            Some(value) => value
+                .dictionaries(&reader, CHUNKS_MAX)
+                .unwrap_or(DictionarySet(u16::MAX)),
+            None => blob.dictionary(&reader).into_iter().collect(),
+        });
     }
 
     /// Copies what a blob's value refers to, for another key: the value of the copy's blob.

@@ -15,6 +15,8 @@ use crate::store::keyspace::Keyspace;
 use crate::store::member_table::MemberTable;
 use crate::store::root::{self, ARRAY_BYTES};
 use crate::store::types::hash::flat;
+use crate::store::types::stream::{StreamNode, entry::stream_bytes};
+use crate::store::types::zset::dense;
 use crate::store::types::{self, Type};
 use crate::store::view::View;
 
@@ -127,6 +129,15 @@ impl View<'_> {
             && hash.len() <= flat::FIELDS_MAX
         {
             return Some(entry_bytes(size_of::<u64>()) + flat::table_bytes(hash.iter()));
+        }
+        let apart = match blob.plain_encoding() {
+            Encoding::Quicklist => self.list(db, key).ok()?.map(|list| list.plain_bytes()),
+            Encoding::Stream => (self.stream(db, key).ok()?)
+                .map(|stream| stream_bytes(&stream, samples, StreamNode::bytes)),
+            _ => blob.is_dense().then(|| dense::large_bytes(&reader, &blob)),
+        };
+        if let Some(bytes) = apart {
+            return Some(entry_bytes(size_of::<u64>()) + bytes);
         }
         let stored_len = blob.value(&reader).len();
         let plain_len = (blob.compressed(&reader)).map_or(stored_len, |value| {

@@ -1,14 +1,14 @@
-//! Compresses and decompresses single strings. Also records what the background [compressor](crate::store::Compressor) must know about the
+//! Compresses and decompresses single values. Also records what the background [compressor](crate::store::Compressor) must know about the
 //! work of other threads, such as which compressed strings they read.
 
 use parking_lot::Mutex;
 use std::cell::Cell;
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use super::Keyspace;
 use super::training::Training;
-use crate::store::blocks::{Dictionaries, Reader};
+use crate::store::blocks::{Dictionaries, PoolWriter, Reader};
 use crate::store::encoding::compressed::{self, Compressed, Content, PLAIN_BYTES_MAX};
 use crate::store::root::{DICTIONARIES, VERSION_COLLECTIONS, VERSION_COMPRESSED};
 
@@ -51,12 +51,18 @@ pub(in crate::store) struct Compression {
     at_once: AtomicU8,
     /// Whether collections are compressed too, and not only strings.
     has_collections: AtomicBool,
+    /// True if only `list-compress-depth` has turned compression on.
+    spares_strings: AtomicBool,
+    /// Unless this is zero, the chunks of lists are compressed, except for so many at each end.
+    list_depth: AtomicU32,
     /// With [`AtOnce::Loaded`], values are compressed once the pool has this many bytes in use.
     loaded_above: AtomicU64,
     pub(in crate::store) dictionaries: Dictionaries,
     /// One bit for each dictionary number, and bit 0 for "no dictionary". A set bit means that the compressor's current walk may have
     /// missed a string that uses this dictionary.
     pub(in crate::store) missed: AtomicU16,
+    /// Whether the compressor's current walk is a proof, for which `missed` counts.
+    pub(in crate::store) is_proving: AtomicBool,
     pub(super) training: Box<Mutex<Training>>,
     /// A sample of the reads of compressed strings, by database and key.
     pub(in crate::store) reads: Box<Mutex<Reads>>,
@@ -65,23 +71,76 @@ pub(in crate::store) struct Compression {
 
 type Reads = HashMap<(u8, Vec<u8>), u32>;
 
+/// One bit for each dictionary number, and bit 0 for "no dictionary".
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::store) struct DictionarySet(pub(in crate::store) u16);
+
+impl FromIterator<u8> for DictionarySet {
+    fn from_iter<I: IntoIterator<Item = u8>>(numbers: I) -> DictionarySet {
+        DictionarySet(
+            numbers
+                .into_iter()
+                .fold(0, |bits, number| bits | 1 << number.min(DICTIONARIES)),
+        )
+    }
+}
+
+/// The key of a list or stream that is being read. The read counts for the compressor only if it meets a compressed chunk.
+#[derive(Clone, Copy)]
+pub(in crate::store) struct ReadKey<'a> {
+    compression: &'a Compression,
+    db: u8,
+    key: &'a [u8],
+}
+
+impl ReadKey<'_> {
+    /// Notes the read at the first chunk that `is_compressed`.
+    #[inline]
+    pub(in crate::store) fn note_once(key: &mut Option<ReadKey<'_>>, is_compressed: bool) {
+        if is_compressed && let Some(read) = key.take() {
+            read.compression.note_read(read.db, read.key, 0);
+        }
+    }
+}
+
 impl Compression {
+    #[inline]
+    pub(in crate::store) fn read_key<'a>(&'a self, db: u8, key: &'a [u8]) -> ReadKey<'a> {
+        ReadKey {
+            compression: self,
+            db,
+            key,
+        }
+    }
+
+    /// Whether such content may be compressed now.
+    #[inline]
+    pub(in crate::store) fn takes(&self, content: Content) -> bool {
+        match content {
+            Content::String => !self.spares_strings.load(Relaxed),
+            _ => self.has_collections.load(Relaxed) || self.depth_of(content) > 0,
+        }
+    }
+
+    /// The number of chunks at each end of a value that stay plain.
+    #[inline]
+    pub(in crate::store) fn depth_of(&self, content: Content) -> usize {
+        match content {
+            Content::ListChunk => self.list_depth.load(Relaxed) as usize,
+            _ => 0,
+        }
+    }
+
     #[inline]
     pub(in crate::store) fn is(&self, at_once: AtOnce) -> bool {
         self.at_once.load(Relaxed) == at_once as u8
     }
 
-    #[inline]
-    pub(in crate::store) fn has_collections(&self) -> bool {
-        self.has_collections.load(Relaxed)
-    }
-
-    /// Records that a compressed string was stored at a new place. The compressor's current walk may already have passed that place, so the
-    /// string's dictionary must count as used.
-    pub(in crate::store) fn note_placed(&self, string: Compressed<'_>) {
-        let bit = 1 << string.number().min(DICTIONARIES);
-        if self.missed.load(Relaxed) & bit == 0 {
-            self.missed.fetch_or(bit, Relaxed);
+    /// Records that a value with these dictionaries was stored at a new place. The compressor's current walk may already have passed that
+    /// place, so the dictionaries must count as used.
+    pub(in crate::store) fn note_placed(&self, DictionarySet(bits): DictionarySet) {
+        if self.missed.load(Relaxed) & bits != bits {
+            self.missed.fetch_or(bits, Relaxed);
         }
     }
 
@@ -126,6 +185,13 @@ impl Keyspace {
         self.compression.has_collections.store(compresses, Relaxed);
     }
 
+    /// Lets the chunks of lists be compressed, except for `depth` at each end, unless that is zero. With `alone`, strings are not compressed.
+    #[doc(hidden)]
+    pub fn compress_lists(&self, depth: u32, alone: bool) {
+        self.compression.list_depth.store(depth, Relaxed);
+        self.compression.spares_strings.store(alone, Relaxed);
+    }
+
     /// With [`AtOnce::Loaded`], leaves values plain until the pool has `bytes` in use.
     #[doc(hidden)]
     pub fn compress_loaded_above(&self, bytes: u64) {
@@ -148,6 +214,23 @@ impl Keyspace {
         }
     }
 
+    /// Like [`Keyspace::compress`], for a value that is about to be written. In a load, it also trains dictionaries.
+    pub(in crate::store) fn compress_written(
+        &self,
+        writer: &PoolWriter<'_, '_>,
+        plain: (&[u8], Content),
+        plain_bytes: usize,
+    ) -> Option<Vec<u8>> {
+        let (reader, is) = (writer.reader(), |at_once| self.compression.is(at_once));
+        if (is(AtOnce::Loaded) || is(AtOnce::All))
+            && !writer.state.has_dictionary_words
+            && let Some(trained) = self.train()
+        {
+            self.adopt(&reader, &trained);
+        }
+        self.compress(&reader, plain, plain_bytes)
+    }
+
     /// Compresses `plain`. Returns `None` unless the result is at least an eighth shorter than `stored_bytes`. The caller holds the lock of
     /// the string's slot.
     pub(in crate::store) fn compress(
@@ -157,7 +240,7 @@ impl Keyspace {
         stored_bytes: usize,
     ) -> Option<Vec<u8>> {
         let is_forced = self.compression.is(AtOnce::All) && plain.len() <= PLAIN_BYTES_MAX;
-        if !is_forced && !content.may_shrink(plain) {
+        if !self.compression.takes(content) || !is_forced && !content.may_shrink(plain) {
             return None;
         }
         let number = self.current_dictionary(reader);
@@ -171,10 +254,11 @@ impl Keyspace {
         }
         let version = match content {
             Content::String => VERSION_COMPRESSED,
-            Content::Packed | Content::Table => VERSION_COLLECTIONS,
+            _ => VERSION_COLLECTIONS,
         };
         self.raise_layout(reader.guard, version).ok()?;
-        self.compression.note_placed(Compressed(&value));
+        self.compression
+            .note_placed(DictionarySet::from_iter([number]));
         Some(value)
     }
 

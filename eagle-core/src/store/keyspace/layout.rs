@@ -23,6 +23,11 @@ impl Keyspace {
         self.pool().load_u64(self.pool().root(), Ordering::Acquire) >= root::VERSION_COMPRESSED
     }
 
+    /// Whether the pool has the layout version for compressed collections.
+    pub(in crate::store) fn may_have_compressed_collections(&self) -> bool {
+        self.pool().load_u64(self.pool().root(), Ordering::Acquire) >= root::VERSION_COLLECTIONS
+    }
+
     /// Sets the pool's layout version back to the version without compressed values. The caller must have locked all slots, and must know
     /// that no compressed value is left.
     pub(in crate::store) fn lower_layout(&self, guard: &Guard) -> Result<(), OutOfSpace> {

@@ -116,6 +116,20 @@ pub(in crate::store) fn crash(prepare: &[Op], ops: &[Op]) -> usize {
 }
 
 fn crash_with(prepare: &[Op], ops: &[Op], ring: Option<u64>) -> usize {
+    crash_after(prepare, |_, _| {}, ops, ring)
+}
+
+/// Like [`crash`], with `work` that changes no value after the preparation.
+pub(super) fn crash_from(prepare: &[Op], work: fn(&Keyspace, &mut Worker), ops: &[Op]) -> usize {
+    crash_after(prepare, work, ops, None)
+}
+
+fn crash_after(
+    prepare: &[Op],
+    work: fn(&Keyspace, &mut Worker),
+    ops: &[Op],
+    ring: Option<u64>,
+) -> usize {
     let fresh = Sim::new(16 << 20, 2);
     let mut before = Model::default();
     let (keyspace, mut worker) = open(&fresh);
@@ -124,6 +138,7 @@ fn crash_with(prepare: &[Op], ops: &[Op], ring: Option<u64>) -> usize {
         exec(&keyspace, &mut worker, std::slice::from_ref(op), NOW_MS).unwrap();
         before.apply(op, NOW_MS).unwrap();
     }
+    work(&keyspace, &mut worker);
     drop((worker, keyspace));
     let mut replay = fresh.replay();
     while replay.step() {}

@@ -2,6 +2,7 @@
 
 mod basics;
 mod clocks;
+mod compressed_chunks;
 mod compressed_collections;
 mod compression;
 pub(super) mod crash;
@@ -11,6 +12,7 @@ mod crash_strings;
 mod damage;
 mod defrag;
 mod defrag_inside;
+mod dense;
 mod earlier_forms;
 mod extended;
 pub(super) mod field_ops;

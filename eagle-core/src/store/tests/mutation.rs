@@ -21,7 +21,6 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::process::Command;
 use std::sync::Once;
 use std::time::Instant;
 
@@ -30,6 +29,7 @@ use super::crash::{NOW_MS, holds_after};
 use super::defrag_inside::move_all;
 use super::model::{Model, Op, exec, open};
 use super::mutation_scenarios::scenarios;
+use crate::alone::alone;
 use crate::pmem::Sim;
 use crate::pmem::check::free_ranges;
 use crate::pmem::sim::{FnMutPrefix, Image, Muted, Part, Place, Survivors};
@@ -290,22 +290,10 @@ fn source_line((file, line, _): Place) -> String {
 /// reuse of freed blocks, differently in each run, and a harmless mutant would not be seen to change nothing.
 #[test]
 fn every_step_left_out_is_noticed() {
-    const ALONE: &str = "EAGLE_TEST_MUTATION_ALONE";
-    if std::env::var_os(ALONE).is_some() {
-        return look_for_every_step();
-    }
-    let output = Command::new(std::env::current_exe().unwrap())
-        .args([
-            "--exact",
-            "store::tests::mutation::every_step_left_out_is_noticed",
-            "--nocapture",
-        ])
-        .env(ALONE, "1")
-        .output()
-        .unwrap();
-    print!("{}", String::from_utf8_lossy(&output.stdout));
-    eprint!("{}", String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success());
+    alone(
+        "store::tests::mutation::every_step_left_out_is_noticed",
+        look_for_every_step,
+    );
 }
 
 fn look_for_every_step() {

@@ -470,3 +470,36 @@ fn an_unfinished_key_is_finished_before_it_changes() {
         assert!(sink.0.lock()[&(0, b"large".to_vec())].0 == at_cut);
     }
 }
+
+/// A thread that waited pinned would keep the long transaction that has the lock from reusing its blocks.
+#[test]
+fn a_snapshot_that_waits_for_a_slot_lets_grace_periods_end() {
+    crate::alone::alone(
+        "store::tests::snapshot::a_snapshot_that_waits_for_a_slot_lets_grace_periods_end",
+        end_grace_periods_beside_a_snapshot,
+    );
+}
+
+fn end_grace_periods_beside_a_snapshot() {
+    let (keyspace, sink) = (super::open(64 << 20), Arc::new(Collector::default()));
+    let mut worker = keyspace.worker();
+    let mut keys = [100, 101];
+    keys.sort_by_key(|key| key_slot(&key_name(*key)));
+    exec(&keyspace, &mut worker, &keys.map(super::crash::set), NOW_MS).unwrap();
+    let mut snapshot = keyspace.begin_snapshot(sink.clone()).unwrap();
+    std::thread::scope(|scope| {
+        let _lock = keyspace.lock(Access::Slots(&[key_slot(&key_name(keys[1]))]));
+        scope.spawn(|| while snapshot.step(1000) {});
+        let (deadline, mut periods) = (Instant::now() + Duration::from_secs(120), 0);
+        while periods < 1000 {
+            let hold = crate::sync::hold::Hold::begin(&keyspace.pin());
+            let grace = hold.begin_grace();
+            while !hold.has_ended(&grace) {
+                assert!(Instant::now() < deadline, "a thread stays pinned");
+                std::thread::yield_now();
+            }
+            periods += sink.0.lock().len();
+        }
+    });
+    assert_eq!(sink.0.lock().len(), 2);
+}

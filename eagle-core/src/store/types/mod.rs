@@ -4,6 +4,7 @@
 //! have a subtype. The items that callers need for an extended type are in its module here.
 
 pub(super) mod array;
+pub(super) mod chunked;
 mod extended;
 pub(super) mod hash;
 pub mod json;

@@ -22,6 +22,7 @@ use super::change::{Change, Contents, FoundEntry, Place, snapshots};
 use super::entry::KeyInfo;
 use super::error::StoreError;
 use super::hashed_key::{HashedKey, KeyAddress};
+use super::keyspace::compression::ReadKey;
 use super::keyspace::prefix_counts::Outsiders;
 use super::keyspace::snapshots::SlotAtCut;
 use super::keyspace::{Guard, Keyspace, Worker};
@@ -342,7 +343,15 @@ impl<'a> View<'a> {
     pub(super) fn note_read(&self, reader: &Reader<'_>, db: u8, key: &[u8], blob: &Blob) {
         if let Some(value) = blob.compressed_collection(reader) {
             (self.keyspace.compression).note_read(db, key, value.len() as usize);
+        } else if blob.is_dense() {
+            self.keyspace.compression.note_read(db, key, 0);
         }
+    }
+
+    /// The same for a list or a stream, whose reader finds out later whether it meets a compressed chunk.
+    #[inline]
+    pub(super) fn read_key(&self, reader: &Reader<'a>, db: u8, blob: &Blob) -> ReadKey<'a> {
+        self.keyspace.compression.read_key(db, blob.key(reader))
     }
 
     /// Changes the entry at `key`. If there is none, or it has expired, returns the default; an expired entry is

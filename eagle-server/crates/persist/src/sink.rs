@@ -274,7 +274,8 @@ impl Sink {
         entry: &KeyInfo<'_>,
     ) -> Result<bool, StoreError> {
         let budget = &mut Budget::piece(self.is_paged);
-        match writer.piece(&mut body.tail, view, db, entry, budget)? {
+        let encode = || writer.piece(&mut body.tail, view, db, entry, budget);
+        match view.read_briefly(encode, std::convert::identity)? {
             Wrote::Last => return Ok(true),
             Wrote::InVain => body.clear(&self.spool),
             Wrote::Piece => {

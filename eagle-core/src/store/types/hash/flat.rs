@@ -5,8 +5,8 @@
 use crate::pmem::Pool;
 use crate::store::blocks::{Draft, Reader};
 use crate::store::change::{Change, Place};
-use crate::store::dash::hash::POSITION_BITS;
 use crate::store::dash::table::bucket_bits_in_order;
+use crate::store::dash::walk;
 use crate::store::encoding::compressed::{COLLECTION_BYTES_MAX, Content};
 use crate::store::encoding::packed::{self, Packed};
 use crate::store::entry::{Encoding, Ttl, TypeCode};
@@ -51,20 +51,9 @@ pub(super) fn scan<'a>(
     (position, count): (u64, usize),
     visit: impl FnMut(Pair<'a>),
 ) -> u64 {
-    let mut left = Vec::from_iter(fields.iter().map(|pair| (reader.hasher.hash(pair.0), pair)));
-    let shift =
-        POSITION_BITS - bucket_bits_in_order(left.iter().map(|(hash, _)| *hash)).unwrap_or(0);
-    left.retain(|(hash, _)| hash.position() >= position);
-    left.sort_by_key(|(hash, _)| hash.position() >> shift);
-    let last = left
-        .get(count.saturating_sub(1))
-        .map(|(hash, _)| hash.position() >> shift);
-    let end = last.map_or(1 << POSITION_BITS, |bucket| (bucket + 1) << shift);
-    let page = left
-        .into_iter()
-        .take_while(|(hash, _)| hash.position() < end);
-    page.map(|(_, pair)| pair).for_each(visit);
-    end % (1 << POSITION_BITS)
+    let all = Vec::from_iter(fields.iter().map(|pair| (reader.hasher.hash(pair.0), pair)));
+    let bucket_bits = bucket_bits_in_order(all.iter().map(|(hash, _)| *hash)).unwrap_or(0);
+    walk::scan_flat(all, bucket_bits, (position, count), visit)
 }
 
 /// About how many bytes a table of these fields takes. The result does not depend on the table's history.

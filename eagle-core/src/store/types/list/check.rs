@@ -4,7 +4,7 @@ use super::chunk::Chunk;
 use super::packed::Packed;
 use super::{Chunks, End, Large};
 use crate::store::blocks::Blob;
-use crate::store::btree::{self, LeafEntry};
+use crate::store::btree::{self, LeafEntry, Order};
 use crate::store::checker::Checker;
 use crate::store::dash::Words;
 use crate::store::trash::HEADER_BYTES;
@@ -20,7 +20,7 @@ impl Checker<'_> {
         let mut elements = 0;
         for end in [End::Head, End::Tail] {
             if let Some(chunk) = large.end(&self.reader, end) {
-                elements += self.chunk(chunk.at);
+                elements += self.chunk(chunk.at, whole);
             }
         }
         let mut tree = TreeWalk::default();
@@ -34,10 +34,12 @@ impl Checker<'_> {
             self.fault(format!("list {header:#x}: {fault}"));
         }
         for entry in tree.entries {
-            let found = self.chunk(entry.b);
-            if found != entry.a {
+            let found = self.chunk(entry.b, whole);
+            if found != Chunks::weight(entry.a)
+                || Chunk::load(&reader, entry.b).entry(&reader) != entry
+            {
                 self.fault(format!(
-                    "list {header:#x}: chunk {:#x} weighs {} and has {found} elements",
+                    "list {header:#x}: chunk {:#x} has the entry {:#x} and {found} elements",
                     entry.b, entry.a
                 ));
             }
@@ -58,12 +60,17 @@ impl Checker<'_> {
     }
 
     /// Checks a chunk; its number of elements.
-    fn chunk(&mut self, at: u64) -> u64 {
+    fn chunk(&mut self, at: u64, is_in_use: bool) -> u64 {
         let chunk = Chunk::load(&self.reader, at);
         if !self.reach(at, chunk.block_bytes()) {
             return 0;
         }
-        let found = chunk.run(&self.reader).count();
+        if let Some(run) = chunk.compressed(&self.reader)
+            && !self.compressed_chunk(at, run, is_in_use)
+        {
+            return chunk.len() as u64;
+        }
+        let found = chunk.with_run(&self.reader, |run| run.count());
         if !chunk.is_sound() || found != chunk.len() {
             self.fault(format!(
                 "chunk {at:#x} says {} elements and has {found}",

@@ -4,15 +4,21 @@
 //!   u64   63..48 elements | 47..24 end | 23..0 start        the state: where in the space the run is
 //!   u64   bytes of the space | bit 63: the space is one element by itself, and the state counts only it
 //!         bit 62: the run is tagged, as all are that were written since format 6
-//!         the space
+//!         bit 61: the chunk is compressed. Then 59..40 stored bytes | 39..20 origin | 19..0 bytes of the space
+//!         the space; or the run that began at `origin`, compressed
 //! ```
 //!
 //! Elements are added by writing them beside the run, where nobody reads, and then storing the state; they are taken
 //! off by storing the state. An element too long for a chunk has one of its own, which has no spare space.
+//!
+//! A compressed chunk keeps the state and the size of its space. So elements can be taken off it too, and expanding it gives the chunk
+//! that the list would have without compression.
 
-use super::End;
+use super::{Chunks, End};
 use crate::store::blocks::{PoolWriter, Reader};
+use crate::store::btree::LeafEntry;
 use crate::store::dash::Words;
+use crate::store::encoding::compressed::Compressed;
 use crate::store::encoding::run::ElementRun;
 use crate::store::error::StoreError;
 
@@ -27,6 +33,11 @@ pub(in crate::store) const ELEMENTS_MAX: usize = (1 << 16) - 1;
 
 const WHOLE: u64 = 1 << 63;
 const TAGGED: u64 = 1 << 62;
+const COMPRESSED: u64 = 1 << 61;
+
+/// The bits of each of the three numbers in a compressed chunk's second word.
+const FIELD_BITS: u32 = 20;
+const FIELD_MAX: u64 = (1 << FIELD_BITS) - 1;
 
 /// A chunk, its two words read.
 #[derive(Clone, Copy, Debug)]
@@ -121,6 +132,82 @@ impl Chunk {
         Chunk::write(writer, [&run], self.len(), capacity, side)
     }
 
+    /// Writes a fresh chunk with this run, which is `len` elements that were compressed. It has no spare space.
+    pub(super) fn write_compressed(
+        writer: &mut PoolWriter<'_, '_>,
+        run: Compressed<'_>,
+        len: usize,
+    ) -> Result<u64, StoreError> {
+        let (start, end) = (0, run.len() as usize);
+        let plain = Chunk {
+            at: 0,
+            state: ChunkExtent { start, end, len },
+            space: run.len() | TAGGED,
+        };
+        plain.copy_compressed(writer, run)
+    }
+
+    /// Whether the chunk's words can describe its compressed form.
+    pub(super) fn may_be_compressed(&self) -> bool {
+        self.capacity() as u64 <= FIELD_MAX
+    }
+
+    /// Writes the same chunk to a fresh block, with `run` as the compressed form of its run.
+    pub(super) fn copy_compressed(
+        &self,
+        writer: &mut PoolWriter<'_, '_>,
+        run: Compressed<'_>,
+    ) -> Result<u64, StoreError> {
+        let numbers = [run.0.len(), self.state.start, self.capacity()];
+        let numbers = (numbers.iter()).fold(0, |word, number| word << FIELD_BITS | *number as u64);
+        let at = writer.alloc(HEAD_BYTES as usize + run.0.len())?;
+        writer.fill_word(at, self.state.raw());
+        writer.fill_word(at + 8, self.space & TAGGED | COMPRESSED | numbers);
+        writer.fill(at + HEAD_BYTES, run.0);
+        Ok(at)
+    }
+
+    /// Writes the same chunk to a fresh block, not compressed.
+    pub(super) fn copy_plain(&self, writer: &mut PoolWriter<'_, '_>) -> Result<u64, StoreError> {
+        let reader = writer.reader();
+        let at = writer.alloc(self.plain_block_bytes() as usize)?;
+        writer.fill_word(at, self.state.raw());
+        writer.fill_word(
+            at + 8,
+            self.space & (WHOLE | TAGGED) | self.capacity() as u64,
+        );
+        self.with_bytes(&reader, |run| {
+            writer.fill(at + HEAD_BYTES + self.bounds().0 as u64, run)
+        });
+        Ok(at)
+    }
+
+    #[inline]
+    pub(super) fn is_compressed(&self) -> bool {
+        self.space & COMPRESSED != 0
+    }
+
+    /// The stored run, if it is compressed. It may have elements that were taken off since.
+    #[inline]
+    pub(super) fn compressed<'a>(&self, reader: &Reader<'a>) -> Option<Compressed<'a>> {
+        let bytes = || {
+            reader.bytes(
+                self.at + HEAD_BYTES,
+                (self.block_bytes() - HEAD_BYTES) as usize,
+            )
+        };
+        self.is_compressed().then(|| Compressed(bytes()))
+    }
+
+    /// The chunk's entry in the tree.
+    pub(super) fn entry(&self, reader: &Reader<'_>) -> LeafEntry {
+        let dictionary = self.compressed(reader).map(Compressed::number);
+        LeafEntry {
+            a: Chunks::word(self.len(), dictionary),
+            b: self.at,
+        }
+    }
+
     /// Whether the run is tagged. If not, no elements can be added beside it.
     pub(in crate::store) fn is_tagged(&self) -> bool {
         self.space & TAGGED != 0
@@ -137,7 +224,10 @@ impl Chunk {
 
     /// Bytes of the space.
     pub(in crate::store) fn capacity(&self) -> usize {
-        (self.space & !(WHOLE | TAGGED)) as usize
+        match self.is_compressed() {
+            true => (self.space & FIELD_MAX) as usize,
+            false => (self.space & !(WHOLE | TAGGED)) as usize,
+        }
     }
 
     /// Bytes of the run.
@@ -156,14 +246,66 @@ impl Chunk {
 
     /// Bytes of the block.
     pub(in crate::store) fn block_bytes(&self) -> u64 {
+        match self.is_compressed() {
+            true => HEAD_BYTES + (self.space >> (2 * FIELD_BITS) & FIELD_MAX),
+            false => self.plain_block_bytes(),
+        }
+    }
+
+    /// Bytes of the block when the chunk is not compressed.
+    pub(in crate::store) fn plain_block_bytes(&self) -> u64 {
         HEAD_BYTES + self.capacity() as u64
     }
 
     /// The elements.
     #[inline]
     pub(in crate::store) fn run<'a>(&self, reader: &Reader<'a>) -> ElementRun<'a> {
+        self.elements(self.bytes(reader))
+    }
+
+    /// Shows the elements. Unlike [`Chunk::run`], it keeps no memory for a compressed chunk.
+    #[inline]
+    pub(super) fn with_run<T>(
+        &self,
+        reader: &Reader<'_>,
+        show: impl FnOnce(ElementRun<'_>) -> T,
+    ) -> T {
+        self.with_bytes(reader, |bytes| show(self.elements(bytes)))
+    }
+
+    /// The bytes of the run.
+    #[inline]
+    fn bytes<'a>(&self, reader: &Reader<'a>) -> &'a [u8] {
         let (start, end) = self.bounds();
-        let bytes = reader.bytes(self.at + HEAD_BYTES + start as u64, end - start);
+        match self.compressed(reader) {
+            Some(run) => self.left_of(reader.expanded(run)),
+            None => reader.bytes(self.at + HEAD_BYTES + start as u64, end - start),
+        }
+    }
+
+    #[inline]
+    pub(super) fn with_bytes<T>(&self, reader: &Reader<'_>, show: impl FnOnce(&[u8]) -> T) -> T {
+        let expanded = self
+            .compressed(reader)
+            .map(|run| reader.try_expand(run).unwrap_or_default());
+        show(match &expanded {
+            Some(plain) => self.left_of(plain),
+            None => self.bytes(reader),
+        })
+    }
+
+    /// The part of the expanded run that was not taken off.
+    fn left_of<'p>(&self, plain: &'p [u8]) -> &'p [u8] {
+        let ((start, end), origin) = (
+            self.bounds(),
+            (self.space >> FIELD_BITS & FIELD_MAX) as usize,
+        );
+        let left = plain.get(start.wrapping_sub(origin)..end.wrapping_sub(origin));
+        left.expect("a compressed chunk of a list is damaged")
+    }
+
+    #[inline]
+    fn elements<'b>(&self, bytes: &'b [u8]) -> ElementRun<'b> {
         match self.is_tagged() {
             true => ElementRun::new(bytes),
             false => ElementRun::untagged(bytes),
@@ -187,7 +329,7 @@ impl Chunk {
         len: usize,
         end: End,
     ) -> Result<u64, StoreError> {
-        debug_assert!(self.is_tagged());
+        debug_assert!(self.is_tagged() && !self.is_compressed());
         debug_assert!(run.len() <= self.spare(end) && self.len() + len <= ELEMENTS_MAX);
         let mut state = self.state;
         state.len += len;

@@ -8,15 +8,21 @@ use smallvec::SmallVec;
 use super::chunk::Chunk;
 use super::packed::Packed;
 use super::read::{ChunkPlace, ElementPlace, ListRef};
-use super::{End, Large, ListForm, Piece, Popped};
+use super::{Chunks, End, Large, ListForm, Piece, Popped};
 use crate::store::blocks::PoolWriter;
-use crate::store::btree::LeafEntry;
+use crate::store::btree::{LeafEntry, Order};
 use crate::store::change::{Change, Contents, FoundEntry, Place};
 use crate::store::dash::WordsMut;
+use crate::store::encoding::compressed::Content;
 use crate::store::encoding::number::Sought;
 use crate::store::encoding::run::{self, ElementRun};
 use crate::store::entry::Ttl;
 use crate::store::error::StoreError;
+use crate::store::keyspace::Keyspace;
+use crate::store::types::chunked::Chunked;
+
+/// If LREM changes more chunks than this, it compresses them again at once.
+const EXPANDED_CHUNKS_MAX: usize = 16;
 
 impl Change<'_, '_> {
     /// Adds elements at an end of the list at a place, which is made if absent: one after another, so that the last
@@ -37,6 +43,17 @@ impl Change<'_, '_> {
                 let len = large.len(&reader) + elements.len() as u64;
                 let limits = self.keyspace.settings().list_limits();
                 large.push(&mut self.writer, elements, end, &limits)?;
+                if self.compressing(Content::ListChunk, true).is_some() {
+                    // With the element that was outermost before, whose chunk may have gone into the tree.
+                    let (count, last) = (elements.len() as u128, u128::from(len - 1));
+                    self.compress_written_chunks(
+                        Chunked::List(large),
+                        match end {
+                            End::Head => 0..=count,
+                            End::Tail => last - count..=last,
+                        },
+                    )?;
+                }
                 self.note_change(place.db, place.key);
                 len
             }
@@ -70,7 +87,7 @@ impl Change<'_, '_> {
         show: impl FnOnce(&[u8]),
     ) -> Result<(), StoreError> {
         let reader = self.writer.reader();
-        let list = ListRef::new(reader, ListForm::read(&reader, &here.blob)?);
+        let list = ListRef::new(reader, ListForm::read(&reader, &here.blob)?, None);
         if let Some(element) = list.outermost(end) {
             show(element);
         }
@@ -91,12 +108,17 @@ impl Change<'_, '_> {
             && let Some(chunk) = large.outermost_chunk(&self.writer, end)
             && chunk.len() as u64 > count
         {
+            let chunk = match chunk.is_compressed() {
+                true => self.expand_popped(large, chunk)?,
+                false => chunk,
+            };
             // This is one store, and the length of the list is not needed.
             large.shorten(&mut self.writer, &chunk, count as usize, end)?;
             // One pop after the chunk has become so empty is early enough, but not one after a pop of many.
             if chunk.is_drained() || count > 1 {
                 let limits = self.keyspace.settings().list_limits();
                 large.shrink_popped(&mut self.writer, end, &limits)?;
+                self.compress_ends(large)?;
             }
             self.note_change(place.db, place.key);
             self.notes.dirty += count - 1;
@@ -117,11 +139,35 @@ impl Change<'_, '_> {
         {
             let limits = self.keyspace.settings().list_limits();
             large.shrink_popped(&mut self.writer, end, &limits)?;
+            self.compress_ends(large)?;
         }
         Ok(Popped {
             count,
             key_gone: count == total,
         })
+    }
+
+    /// Expands the compressed chunk at an end for the pops that will follow, and returns the chunk. It stays compressed if memory is
+    /// short, and in the later changes of a transaction, which could expand any number of chunks.
+    #[cold]
+    fn expand_popped(&mut self, large: Large, chunk: Chunk) -> Result<Chunk, StoreError> {
+        if self.writer.state.later || self.compresses_at_once(false) {
+            return Ok(chunk);
+        }
+        match chunk.copy_plain(&mut self.writer) {
+            Ok(copy) => large.adopt_end(&mut self.writer, &chunk, copy),
+            Err(_) => Ok(chunk),
+        }
+    }
+
+    /// Compresses the first and the last chunk, if changed values are compressed at once.
+    fn compress_ends(&mut self, large: Large) -> Result<(), StoreError> {
+        if self.compressing(Content::ListChunk, false).is_some() {
+            for index in [0, u128::from(large.len(&self.writer.reader()) - 1)] {
+                self.compress_written_chunks(Chunked::List(large), index..=index)?;
+            }
+        }
+        Ok(())
     }
 
     fn len_of(&self, form: &ListForm<'_>) -> u64 {
@@ -150,7 +196,14 @@ impl Change<'_, '_> {
                 true => End::Tail,
                 false => End::Head,
             };
+            if large
+                .end(&self.writer, trimmed)
+                .is_some_and(|chunk| chunk.is_compressed())
+            {
+                self.keyspace.compression.note_read(place.db, place.key, 0);
+            }
             large.shrink_trimmed(&mut self.writer, trimmed, &limits)?;
+            self.compress_ends(large)?;
         }
         Ok(total - kept)
     }
@@ -238,7 +291,11 @@ impl Change<'_, '_> {
                 let (before, after) = run.around(gone, spot.chunk.len());
                 let len = spot.chunk.len() - removed + 1;
                 let bytes = before.byte_len() + run::element_bytes(value) + after.byte_len();
-                if limits.allow(len, bytes) {
+                let compressing = self.compressing(Content::ListChunk, false);
+                if compressing.is_none() {
+                    Large::note_expanded(&mut self.writer, &spot.chunk);
+                }
+                if limits.allow(len, bytes) && compressing.is_none() {
                     let mut new = Piece::default();
                     new.push(value);
                     let (before, after) = (before.to_tagged(), after.to_tagged());
@@ -248,7 +305,7 @@ impl Change<'_, '_> {
                     large.replace_by_chunks(&mut self.writer, &spot, &[entry])?;
                 } else {
                     let pieces = Piece::all_of(before.chain([value]).chain(after), &limits);
-                    large.replace(&mut self.writer, &spot, &pieces)?;
+                    large.replace(&mut self.writer, &spot, &pieces, compressing)?;
                 }
                 self.note_change(place.db, place.key);
                 Ok(())
@@ -324,8 +381,11 @@ impl Change<'_, '_> {
                 break;
             };
             let start = at - spot.offset as u64;
-            let (run, len) = (spot.chunk.run(&reader), spot.chunk.len());
-            if let Some(kept) = without(run, len, value, count_max - removed, from) {
+            let (len, left) = (spot.chunk.len(), count_max - removed);
+            if let Some(kept) = spot
+                .chunk
+                .with_run(&reader, |run| without(run, len, value, left, from))
+            {
                 removed += (len - kept.len) as u64;
                 changed.push((start, kept));
             }
@@ -340,6 +400,9 @@ impl Change<'_, '_> {
         }
         // From the back to the front, so that the indices hold.
         changed.sort_unstable_by_key(|(start, _)| std::cmp::Reverse(*start));
+        // Storing many chunks plain could take several times the list's memory.
+        let (are_many, keyspace) = (changed.len() > EXPANDED_CHUNKS_MAX, self.keyspace);
+        let at_once = self.compressing(Content::ListChunk, false);
         for (start, kept) in changed {
             let reader = self.writer.reader();
             if let Some(spot) = large.locate(&reader, start) {
@@ -347,7 +410,12 @@ impl Change<'_, '_> {
                     true => vec![kept],
                     false => Piece::all_of(ElementRun::new(&kept.bytes), &limits),
                 };
-                large.replace(&mut self.writer, &spot, &pieces)?;
+                let compressing =
+                    at_once.or((are_many && spot.chunk.is_compressed()).then_some(keyspace));
+                if compressing.is_none() {
+                    Large::note_expanded(&mut self.writer, &spot.chunk);
+                }
+                large.replace(&mut self.writer, &spot, &pieces, compressing)?;
             }
         }
         Ok(removed)
@@ -396,19 +464,17 @@ impl Large {
         writer: &mut PoolWriter<'_, '_>,
         spot: &ElementPlace,
         pieces: &[Piece],
+        compressing: Option<&Keyspace>,
     ) -> Result<(), StoreError> {
         let mut entries = SmallVec::<[LeafEntry; 2]>::new();
         for piece in pieces {
-            entries.push(LeafEntry {
-                a: piece.len as u64,
-                b: piece.write(writer, 0, End::Head)?,
-            });
+            entries.push(piece.write_tight(writer, compressing)?);
         }
         self.replace_by_chunks(writer, spot, &entries)
     }
 
     /// Puts chunks that this transaction has written in the place of a chunk.
-    fn replace_by_chunks(
+    pub(super) fn replace_by_chunks(
         self,
         writer: &mut PoolWriter<'_, '_>,
         spot: &ElementPlace,
@@ -422,11 +488,11 @@ impl Large {
                     None => drop(tree.remove(writer, cursor)?),
                     Some((first, more)) => {
                         tree.replace(writer, cursor, *first)?;
-                        let mut position = before + first.a;
+                        let mut position = before + Chunks::weight(first.a);
                         for &entry in more {
                             let (next, _) = tree.seek_weight(writer, position);
                             tree.insert(writer, &next, entry)?;
-                            position += entry.a;
+                            position += Chunks::weight(entry.a);
                         }
                     }
                 }
@@ -453,7 +519,7 @@ impl Large {
             }
         };
         for entry in inner {
-            self.shelve(writer, entry.b, entry.a as usize, end)?;
+            self.shelve(writer, entry.b, end)?;
         }
         self.set_end(writer, end, outermost.map_or(0, |entry| entry.b))
     }

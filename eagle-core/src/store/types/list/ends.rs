@@ -6,7 +6,6 @@ use super::chunk::Chunk;
 use super::room::Load;
 use super::{End, Large, Limits, Piece};
 use crate::store::blocks::PoolWriter;
-use crate::store::btree::LeafEntry;
 use crate::store::dash::{Words, WordsMut};
 use crate::store::encoding::run::{self, element_bytes};
 use crate::store::entry::Text;
@@ -36,7 +35,7 @@ impl Large {
             };
             if let Some(chunk) = self.end(writer, end) {
                 let at = Large::fitted(writer, &chunk)?;
-                self.shelve(writer, at, chunk.len(), end)?;
+                self.shelve(writer, at, end)?;
             }
             let at = piece.write(writer, capacity, end.other())?;
             self.set_end(writer, end, at)?;
@@ -60,6 +59,10 @@ impl Large {
             return Ok(0);
         }
         if piece.bytes.len() <= chunk.spare(end) && chunk.is_tagged() {
+            let chunk = match chunk.is_compressed() {
+                true => self.expand_pushed(writer, chunk)?,
+                false => *chunk,
+            };
             let state = chunk.extend(writer, &piece.bytes, piece.len, end)?;
             match piece.len == pushed {
                 true => writer.publish(chunk.at, state)?,
@@ -74,6 +77,7 @@ impl Large {
         let Some(capacity) = self.grown_capacity(writer, chunk, load, end, limits) else {
             return Ok(0);
         };
+        Large::note_expanded(writer, chunk);
         let old = chunk.run(&writer.reader()).to_tagged();
         let run: [&[u8]; 2] = match end {
             End::Head => [&piece.bytes, &old],
@@ -85,12 +89,29 @@ impl Large {
         Ok(piece.len)
     }
 
+    #[cold]
+    fn expand_pushed(
+        self,
+        writer: &mut PoolWriter<'_, '_>,
+        chunk: &Chunk,
+    ) -> Result<Chunk, StoreError> {
+        Large::note_expanded(writer, chunk);
+        let copy = chunk.copy_plain(writer)?;
+        self.adopt_end(writer, chunk, copy)
+    }
+
+    /// Counts a chunk that is about to be stored plain, if it is compressed.
+    pub(super) fn note_expanded(writer: &mut PoolWriter<'_, '_>, chunk: &Chunk) {
+        if chunk.is_compressed() {
+            writer.state.expanded_bytes += chunk.run_bytes() as u64;
+        }
+    }
+
     /// Moves an end chunk into the tree, at that end of it.
     pub(super) fn shelve(
         self,
         writer: &mut PoolWriter<'_, '_>,
         at: u64,
-        len: usize,
         end: End,
     ) -> Result<(), StoreError> {
         let tree = self.tree();
@@ -98,10 +119,7 @@ impl Large {
             End::Head => tree.first(writer),
             End::Tail => tree.end(writer),
         };
-        let entry = LeafEntry {
-            a: len as u64,
-            b: at,
-        };
+        let entry = Chunk::load(writer, at).entry(&writer.reader());
         tree.insert(writer, &cursor, entry)
     }
 

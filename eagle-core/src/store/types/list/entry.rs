@@ -38,6 +38,7 @@ fn list<'a>(reader: &Reader<'a>, blob: &Blob) -> ListRef<'a> {
     ListRef::new(
         *reader,
         ListForm::read(reader, blob).expect("the blob holds a list"),
+        None,
     )
 }
 

@@ -12,12 +12,13 @@
 //! chunk left one comes out. Chunks of the tree never change; changes in the middle replace them.
 //!
 //! Invariants: no chunk is empty; there is at least one chunk; a chunk in the tree has its number of elements as its
-//! weight. A list never goes back to the packed form.
+//! weight. A list never goes back to the packed form. Any chunk may be [compressed](super::chunked).
 //!
 //! Readers hold the slot's lock: what lies in a chunk's spare space is written in place.
 
 mod check;
 pub(in crate::store) mod chunk;
+mod compressed;
 pub(in crate::store) mod edit;
 mod ends;
 pub(super) mod entry;
@@ -35,10 +36,11 @@ use crate::store::blocks::{Blob, PoolWriter, Reader};
 use crate::store::btree::{Build, LeafEntry, Order, Tree};
 use crate::store::change::Change;
 use crate::store::dash::{Words, WordsMut};
+use crate::store::encoding::compressed::{Compressed, Content};
 use crate::store::encoding::run::{self, element_bytes};
 use crate::store::entry::{Encoding, Text, TypeCode};
 use crate::store::error::StoreError;
-use crate::store::keyspace::Settings;
+use crate::store::keyspace::{Keyspace, Settings};
 use crate::store::trash::HEADER_BYTES;
 use chunk::Chunk;
 use packed::Packed;
@@ -99,13 +101,31 @@ impl Settings {
 }
 
 /// The order of chunks in the tree: by position. A chunk weighs as much as it has elements.
+///
+/// The entry of a compressed chunk also names its dictionary. So the dictionaries of a list are known without reading its chunks.
 pub(in crate::store) struct Chunks;
+
+impl Chunks {
+    const DICTIONARY_SHIFT: u32 = chunk::ELEMENTS_MAX.count_ones();
+
+    /// The first word of a chunk's entry.
+    fn word(len: usize, dictionary: Option<u8>) -> u64 {
+        len as u64
+            | dictionary.map_or(0, |number| u64::from(number) + 1) << Chunks::DICTIONARY_SHIFT
+    }
+
+    fn dictionary(word: u64) -> Option<u8> {
+        (word >> Chunks::DICTIONARY_SHIFT)
+            .checked_sub(1)
+            .map(|number| number as u8)
+    }
+}
 
 impl Order for Chunks {
     const KEYED: bool = false;
 
     fn weight(a: u64) -> u64 {
-        a
+        a & chunk::ELEMENTS_MAX as u64
     }
 }
 
@@ -186,28 +206,28 @@ impl Large {
     }
 
     /// A list of these elements, of which there is at least one, without spare space. If they fit one chunk, that is at the
-    /// end `growing`.
+    /// end `growing`. With `compressing`, the chunks are compressed.
     fn of<'e>(
         writer: &mut PoolWriter<'_, '_>,
         elements: impl Iterator<Item = Text<'e>>,
         growing: End,
         limits: &Limits,
+        compressing: Option<&Keyspace>,
     ) -> Result<Large, StoreError> {
+        let at_ends =
+            compressing.filter(|keyspace| keyspace.compression.depth_of(Content::ListChunk) == 0);
         let mut build = Build::<Chunks>::default();
         let mut packer = Packer::new(limits);
         let mut is_alone = true;
         for element in elements {
             if let Some(piece) = packer.push(element) {
-                let at = piece.write(writer, 0, End::Head)?;
-                let entry = LeafEntry {
-                    a: piece.len as u64,
-                    b: at,
-                };
+                let entry =
+                    piece.write_tight(writer, if is_alone { at_ends } else { compressing })?;
                 build.push(writer, entry)?;
                 is_alone = false;
             }
         }
-        let last = packer.finish().write(writer, 0, End::Head)?;
+        let last = packer.finish().write_tight(writer, at_ends)?.b;
         let root = build.finish(writer)?;
         let words = match growing {
             End::Head if is_alone => [root, last, 0, 0],
@@ -252,6 +272,22 @@ impl Piece {
     ) -> Result<u64, StoreError> {
         Chunk::write(writer, [&self.bytes], self.len, capacity, side)
     }
+
+    /// Writes a chunk without spare space, and returns its entry for the tree. With `compressing`, the chunk is compressed if that pays.
+    fn write_tight(
+        &self,
+        writer: &mut PoolWriter<'_, '_>,
+        compressing: Option<&Keyspace>,
+    ) -> Result<LeafEntry, StoreError> {
+        let plain = (&self.bytes[..], Content::ListChunk);
+        let at = match compressing
+            .and_then(|keyspace| keyspace.compress_written(writer, plain, self.bytes.len()))
+        {
+            Some(run) => Chunk::write_compressed(writer, Compressed(&run), self.len)?,
+            None => self.write(writer, 0, End::Head)?,
+        };
+        Ok(Chunk::load(writer, at).entry(&writer.reader()))
+    }
 }
 
 /// Cuts a sequence of elements into pieces as large as the limits allow.
@@ -290,13 +326,18 @@ impl Change<'_, '_> {
         let large = Large {
             header: blob.value_word(&reader),
         };
-        let chunks = large.chunks(&reader);
-        let elements = chunks
-            .iter()
-            .flat_map(|&at| Chunk::load(&reader, at).run(&reader));
-        let limits = self.keyspace.settings().list_limits();
-        let copy = Large::of(&mut self.writer, elements, End::Tail, &limits)?;
-        Ok(copy.header)
+        let (mut build, mut cursor) = (Build::<Chunks>::default(), large.tree().first(&reader));
+        while let Some(entry) = cursor.take(&reader) {
+            let b = self.copied_block(entry.b)?;
+            build.push(&mut self.writer, LeafEntry { b, ..entry })?;
+        }
+        let root = build.finish(&mut self.writer)?;
+        let [head, tail] = [End::Head, End::Tail].map(|end| {
+            large
+                .end(&reader, end)
+                .map_or(Ok(0), |chunk| self.copied_block(chunk.at))
+        });
+        self.writer.alloc_words(&[root, head?, 0, tail?])
     }
 }
 

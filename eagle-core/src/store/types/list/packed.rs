@@ -5,6 +5,7 @@ use smallvec::SmallVec;
 use super::{End, Large};
 use crate::store::blocks::{Blob, Reader};
 use crate::store::change::{Change, Contents, Place};
+use crate::store::encoding::compressed::Content;
 use crate::store::encoding::run::{self, ElementRun, element_bytes};
 use crate::store::encoding::varint;
 use crate::store::entry::{Encoding, Text, Ttl, TypeCode};
@@ -80,7 +81,8 @@ impl Change<'_, '_> {
         }
         let limits = self.keyspace.settings().list_limits();
         let elements = before.chain(new).chain(after);
-        let large = Large::of(&mut self.writer, elements, growing, &limits)?;
+        let compressing = self.compressing(Content::ListChunk, place.live().is_none());
+        let large = Large::of(&mut self.writer, elements, growing, &limits, compressing)?;
         let value = large.header.to_le_bytes();
         self.put_value(place, (TypeCode::List, Encoding::Quicklist), &value, ttl)
     }

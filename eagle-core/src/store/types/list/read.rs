@@ -8,6 +8,7 @@ use crate::store::btree::Cursor;
 use crate::store::encoding::number::{Sought, spelled};
 use crate::store::encoding::run::ElementRun;
 use crate::store::entry::Text;
+use crate::store::keyspace::compression::ReadKey;
 use crate::store::trash::HEADER_BYTES;
 
 /// Which of a large list's chunks.
@@ -58,11 +59,22 @@ impl Large {
 pub struct ListRef<'v> {
     reader: Reader<'v>,
     form: ListForm<'v>,
+    key: Option<ReadKey<'v>>,
 }
 
 impl<'v> ListRef<'v> {
-    pub(in crate::store) fn new(reader: Reader<'v>, form: ListForm<'v>) -> ListRef<'v> {
-        ListRef { reader, form }
+    pub(in crate::store) fn new(
+        reader: Reader<'v>,
+        form: ListForm<'v>,
+        key: Option<ReadKey<'v>>,
+    ) -> ListRef<'v> {
+        ListRef { reader, form, key }
+    }
+
+    #[inline]
+    fn run_of(&self, chunk: &Chunk) -> ElementRun<'v> {
+        ReadKey::note_once(&mut { self.key }, chunk.is_compressed());
+        chunk.run(&self.reader)
     }
 
     /// Number of elements.
@@ -84,7 +96,7 @@ impl<'v> ListRef<'v> {
             ListForm::Packed(packed) => Some(packed.run),
             ListForm::Large(large) => {
                 let chunk = large.outermost_chunk(&self.reader, end);
-                chunk.map(|chunk| chunk.run(&self.reader))
+                chunk.map(|chunk| self.run_of(&chunk))
             }
         };
         let element = match (run, end) {
@@ -107,7 +119,7 @@ impl<'v> ListRef<'v> {
             ListForm::Packed(Packed { len, run }) => (run, len, usize::try_from(index).ok()?),
             ListForm::Large(large) => {
                 let spot = large.locate(&self.reader, index)?;
-                (spot.chunk.run(&self.reader), spot.chunk.len(), spot.offset)
+                (self.run_of(&spot.chunk), spot.chunk.len(), spot.offset)
             }
         };
         let behind = len.checked_sub(before + 1)?;
@@ -135,11 +147,12 @@ impl<'v> ListRef<'v> {
 
     fn walk(&self, index: u64, towards: End) -> ListIter<'v> {
         let reader = self.reader;
-        let nothing = ListIter {
+        let mut nothing = ListIter {
             reader,
             towards,
             run: ElementRun::new(b""),
             on: None,
+            key: self.key,
         };
         let (run, len, before, on) = match self.form {
             ListForm::Packed(Packed { len, run }) => {
@@ -149,6 +162,7 @@ impl<'v> ListRef<'v> {
                 let Some(spot) = large.locate(&reader, index) else {
                     return nothing;
                 };
+                ReadKey::note_once(&mut nothing.key, spot.chunk.is_compressed());
                 let on = Some((large, spot.shelf));
                 (spot.chunk.run(&reader), spot.chunk.len(), spot.offset, on)
             }
@@ -162,6 +176,15 @@ impl<'v> ListRef<'v> {
 
     /// Bytes of the pool that the list occupies besides its entry, roughly for the tree's nodes.
     pub fn bytes(&self) -> u64 {
+        self.bytes_by(Chunk::block_bytes)
+    }
+
+    /// Like [`ListRef::bytes`], if no chunk were compressed.
+    pub(in crate::store) fn plain_bytes(&self) -> u64 {
+        self.bytes_by(Chunk::plain_block_bytes)
+    }
+
+    fn bytes_by(&self, block_bytes: fn(&Chunk) -> u64) -> u64 {
         const NODE_BYTES: u64 = 17;
         match self.form {
             ListForm::Packed(_) => 0,
@@ -169,7 +192,7 @@ impl<'v> ListRef<'v> {
                 let chunks = large.chunks(&self.reader);
                 let blocks = chunks
                     .iter()
-                    .map(|&at| Chunk::load(&self.reader, at).block_bytes());
+                    .map(|&at| block_bytes(&Chunk::load(&self.reader, at)));
                 HEADER_BYTES as u64 + blocks.sum::<u64>() + NODE_BYTES * chunks.len() as u64
             }
         }
@@ -183,6 +206,7 @@ pub struct ListIter<'v> {
     run: ElementRun<'v>,
     /// The large list, and the chunk that `run` is of.
     on: Option<(Large, ChunkPlace)>,
+    key: Option<ReadKey<'v>>,
 }
 
 impl<'v> ListIter<'v> {
@@ -192,34 +216,68 @@ impl<'v> ListIter<'v> {
         std::iter::from_fn(move || self.next_text())
     }
 
+    /// Shows the next `count` elements. Unlike the iterator, it keeps no memory for the compressed chunks that it has passed.
+    #[doc(hidden)]
+    #[inline]
+    pub fn show_texts(mut self, mut count: u64, mut show: impl FnMut(Text<'_>)) {
+        let (reader, towards) = (self.reader, self.towards);
+        // Returns whether more elements are wanted.
+        let mut show_run = |mut run: ElementRun<'_>| {
+            while count > 0
+                && let Some(element) = take(&mut run, towards)
+            {
+                show(element);
+                count -= 1;
+            }
+            count > 0
+        };
+        let mut goes_on = show_run(self.run);
+        while goes_on && let Some(chunk) = self.next_chunk() {
+            goes_on = chunk.with_run(&reader, &mut show_run);
+        }
+    }
+
     /// For each element, whether it is `element`.
     #[inline]
-    pub fn matches(self, element: &[u8]) -> impl Iterator<Item = bool> {
-        let sought = Sought::new(element);
-        self.texts().map(move |text| sought.is(text))
+    pub fn matches(mut self, element: &[u8]) -> impl Iterator<Item = bool> {
+        let (sought, backwards) = (Sought::new(element), self.towards.other());
+        // The answers for a compressed chunk, the next one last. The chunk's elements are not kept.
+        let mut ahead = Vec::new();
+        std::iter::from_fn(move || {
+            loop {
+                let answer = take(&mut self.run, self.towards).map(|text| sought.is(text));
+                if let Some(answer) = answer.or_else(|| ahead.pop()) {
+                    return Some(answer);
+                }
+                match self.next_chunk()? {
+                    chunk if chunk.is_compressed() => chunk.with_run(&self.reader, |mut run| {
+                        ahead.extend(
+                            std::iter::from_fn(|| take(&mut run, backwards))
+                                .map(|text| sought.is(text)),
+                        );
+                    }),
+                    chunk => self.run = chunk.run(&self.reader),
+                }
+            }
+        })
     }
 
     #[inline(always)]
     fn next_text(&mut self) -> Option<Text<'v>> {
         loop {
-            let element = match self.towards {
-                End::Tail => self.run.next(),
-                End::Head => self.run.next_back(),
-            };
-            if element.is_some() || !self.advance() {
-                return element;
+            if let Some(element) = take(&mut self.run, self.towards) {
+                return Some(element);
             }
+            self.run = self.next_chunk()?.run(&self.reader);
         }
     }
 
-    /// Goes on to the next chunk; whether there is one.
-    fn advance(&mut self) -> bool {
+    /// Goes on to the next chunk, if there is one.
+    fn next_chunk(&mut self) -> Option<Chunk> {
         let reader = self.reader;
-        let Some((large, shelf)) = self.on.take() else {
-            return false;
-        };
+        let (large, shelf) = self.on.take()?;
         let from_tree = match (shelf, self.towards) {
-            (ChunkPlace::End(at), towards) if at == towards => return false,
+            (ChunkPlace::End(at), towards) if at == towards => return None,
             (ChunkPlace::End(_), End::Tail) => Some(large.tree().first(&reader)),
             (ChunkPlace::End(_), End::Head) => {
                 let mut cursor = large.tree().end(&reader);
@@ -234,14 +292,23 @@ impl<'v> ListIter<'v> {
         let found = from_tree.and_then(|cursor| Some((cursor.entry(&reader)?, cursor)));
         let (chunk, shelf) = match found {
             Some((entry, cursor)) => (Chunk::load(&reader, entry.b), ChunkPlace::Tree(cursor, 0)),
-            None => match large.end(&reader, self.towards) {
-                Some(chunk) => (chunk, ChunkPlace::End(self.towards)),
-                None => return false,
-            },
+            None => (
+                large.end(&reader, self.towards)?,
+                ChunkPlace::End(self.towards),
+            ),
         };
-        self.run = chunk.run(&reader);
+        ReadKey::note_once(&mut self.key, chunk.is_compressed());
         self.on = Some((large, shelf));
-        true
+        Some(chunk)
+    }
+}
+
+/// Takes the next element of a run on the way `towards` an end.
+#[inline(always)]
+fn take<'r>(run: &mut ElementRun<'r>, towards: End) -> Option<Text<'r>> {
+    match towards {
+        End::Tail => run.next(),
+        End::Head => run.next_back(),
     }
 }
 

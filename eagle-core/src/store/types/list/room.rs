@@ -124,7 +124,7 @@ impl Large {
         chunk: &Chunk,
     ) -> Result<u64, StoreError> {
         let needed = Pool::size_class(HEAD_BYTES as usize + chunk.run_bytes());
-        if chunk.block_bytes() as usize <= needed + needed / SHARE {
+        if chunk.plain_block_bytes() as usize <= needed + needed / SHARE {
             return Ok(chunk.at);
         }
         let at = chunk.copy(writer, 0, End::Head)?;

@@ -19,10 +19,15 @@ impl<'a> View<'a> {
         assert!(self.may_write(), "a list is read with its slot locked");
         let (form, _) = self.read(slot, |reader| {
             self.lookup(reader, db, slot, key)
-                .map(|here| ListForm::read(reader, &here.blob))
+                .map(|here| {
+                    Ok((
+                        ListForm::read(reader, &here.blob)?,
+                        self.read_key(reader, db, &here.blob),
+                    ))
+                })
                 .transpose()
         });
-        Ok(form?.map(|form| ListRef::new(self.reader(), form)))
+        form.map(|form| form.map(|(form, key)| ListRef::new(self.reader(), form, Some(key))))
     }
 
     /// Adds elements at an end of the list at `key`, which is made if absent: one after another, so that the last one

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::index::ById;
-use super::node::Node;
+use super::node::NodeHead;
 use super::order::{ByDelivery, Deliveries};
 use super::producers::{self, Message, ProducersRef, Sorted, Sorting};
 use super::{
@@ -17,6 +17,7 @@ use crate::store::checker::{Checker, Found, TreeWalk};
 use crate::store::dash::layout::NodeRef;
 use crate::store::dash::{Words, verify};
 use crate::store::root::VERSION_ARRAYS;
+use crate::sync::scratch;
 
 impl Checker<'_> {
     /// A stream that an entry refers to.
@@ -203,13 +204,20 @@ impl Checker<'_> {
 
     /// The nodes of a stream: entries that live, and the first and last id.
     fn nodes(&mut self, header: u64, whole: bool) -> Vec<(u32, StreamId, StreamId)> {
-        let mut all = Vec::new();
+        let (mut all, mark) = (Vec::new(), scratch::mark());
         for entry in self.tree(header, whole) {
-            let node = Node::read(&self.reader, entry.b);
-            self.reach(entry.b, node.state.used as u64);
-            if entry.a != node.first.ms {
+            scratch::rewind(mark);
+            let head = NodeHead::read(&self.reader, entry.b);
+            self.reach(entry.b, head.stored_bytes() as u64);
+            if entry.a != head.first.ms {
                 self.fault(format!("node {:#x} is filed under {}", entry.b, entry.a));
             }
+            if let Some(body) = head.compressed(&self.reader)
+                && !self.compressed_chunk(head.at, body, whole)
+            {
+                continue;
+            }
+            let node = head.open(&self.reader);
             let (mut live, mut deleted, mut before) = (0, 0, None);
             for entry in node.entries() {
                 *if entry.deleted {

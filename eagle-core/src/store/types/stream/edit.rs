@@ -1,8 +1,9 @@
 //! The changes of a stream: adding and removing entries, and setting its ids.
 
+use super::compressed::position_of;
 use super::id::StreamId;
 use super::index::Index;
-use super::node::{self, Node, NodeDraft};
+use super::node::{self, NodeDraft, NodeHead};
 use super::read::StreamRef;
 use super::{
     ADDED_AT, FIRST_AT, LAST_AT, LEN_AT, MAX_DELETED_AT, Part, TREE_AT, alloc_part, header_of,
@@ -11,8 +12,11 @@ use super::{
 use crate::pmem::{Offset, Pool};
 use crate::store::change::{Change, Contents, Place};
 use crate::store::dash::WordsMut;
+use crate::store::encoding::compressed::Content;
 use crate::store::entry::{Encoding, Ttl, TypeCode};
 use crate::store::error::StoreError;
+use crate::store::keyspace::compression::ReadKey;
+use crate::store::types::chunked::Chunked;
 
 /// A stream that is being changed.
 pub struct StreamEdit<'e, 'v, 'a> {
@@ -20,6 +24,7 @@ pub struct StreamEdit<'e, 'v, 'a> {
     pub(super) at: u64,
     pub(super) db: u8,
     pub(super) key: &'e [u8],
+    read_key: Option<ReadKey<'a>>,
     /// The stream is new. Creating it was counted as a change, so its first entry or group is not.
     made: bool,
 }
@@ -39,7 +44,12 @@ impl<'v, 'a> Change<'v, 'a> {
                 return Ok(None);
             }
         };
+        let key = place
+            .live()
+            .map(|here| here.blob.key(&self.writer.reader()));
+        let read_key = key.map(|key| self.keyspace.compression.read_key(place.db, key));
         Ok(Some(StreamEdit {
+            read_key,
             change: self,
             at,
             db: place.db,
@@ -74,7 +84,7 @@ impl<'a> StreamEdit<'_, '_, 'a> {
     /// The stream as it is now; valid until the next change.
     pub fn stream(&mut self) -> StreamRef<'a> {
         self.settle();
-        StreamRef::new(self.change.writer.reader(), self.at)
+        StreamRef::new(self.change.writer.reader(), self.at).of_key(self.read_key)
     }
 
     /// Counts changes (Redis's `dirty`).
@@ -94,6 +104,18 @@ impl<'a> StreamEdit<'_, '_, 'a> {
         self.change.writer.settle();
     }
 
+    /// Tells the compressor that a node's entries are read.
+    pub(super) fn note_read(&mut self, node: &NodeHead) {
+        ReadKey::note_once(&mut self.read_key, node.is_compressed());
+    }
+
+    /// Compresses the nodes from `first` to `last`, as far as written values are compressed at once.
+    fn compress_nodes(&mut self, first: StreamId, last: StreamId) -> Result<(), StoreError> {
+        let nodes = Chunked::Stream(self.nodes());
+        self.change
+            .compress_written_chunks(nodes, position_of(first)..=position_of(last))
+    }
+
     pub(super) fn nodes(&self) -> Index {
         Index::at(self.at + TREE_AT)
     }
@@ -103,7 +125,10 @@ impl<'a> StreamEdit<'_, '_, 'a> {
         let stream = self.stream();
         debug_assert!(id > stream.last_id());
         let len = stream.len();
-        self.append(id, fields)?;
+        let before = self.append(id, fields)?;
+        if self.change.compressing(Content::Packed, true).is_some() {
+            self.compress_nodes(before, id)?;
+        }
         let added = stream.entries_added().wrapping_add(1);
         let (at, writer) = (self.at, &mut self.change.writer);
         store_id(writer, at + LAST_AT, id)?;
@@ -119,47 +144,61 @@ impl<'a> StreamEdit<'_, '_, 'a> {
         Ok(())
     }
 
-    /// Puts an entry behind all others: in the last node, or in a new one.
-    fn append(&mut self, id: StreamId, fields: &[&[u8]]) -> Result<(), StoreError> {
+    /// Puts an entry behind all others: in the last node, or in a new one. Returns the id of the first node that it has changed or closed.
+    fn append(&mut self, id: StreamId, fields: &[&[u8]]) -> Result<StreamId, StoreError> {
         let limits = self.change.keyspace.settings().stream_limits();
         let reader = self.change.writer.reader();
         let nodes = self.nodes();
         let writer = &mut self.change.writer;
-        let mut capacity = 0;
-        if let Some(at) = nodes.last(&reader) {
-            let node = Node::read(&reader, at);
+        let last = nodes.last(&reader).map(|at| NodeHead::read(&reader, at));
+        if let Some(head @ NodeHead { at, first, .. }) = last {
             let value_bytes: u64 = fields.iter().map(|field| field.len() as u64).sum();
-            let room = writer.pool.usable_size(Offset::from_raw(at));
-            if !node.is_full(limits, value_bytes) {
+            let room = match head.is_compressed() {
+                true => 0,
+                false => writer.pool.usable_size(Offset::from_raw(at)),
+            };
+            if !head.is_full(limits, value_bytes) {
+                let node = head.open(&reader);
                 let mut bytes = Vec::with_capacity(value_bytes as usize + 4 * fields.len() + 16);
                 let state = node.appended(id, fields, &mut bytes);
                 if state.used <= room {
                     writer.append(at + node.state.used as u64, &bytes);
-                    return node::store_state(writer, at, &node.state, &state);
+                    return node::store_state(writer, at, &node.state, &state).map(|()| first);
                 }
                 let expected = match limits.bytes_max {
                     0 => 2 * state.used,
                     bytes_max => (2 * state.used).min(bytes_max as usize),
                 };
-                let grown =
-                    node::write_block(writer, &[&node.with_state(state), &bytes], expected)?;
-                nodes.replace(writer, node.first, grown)?;
-                return writer.free(at);
+                let grown = NodeHead { state, ..head }.write(
+                    writer,
+                    (&[node.body, &bytes], false),
+                    expected,
+                )?;
+                return self.replace_by_plain(&head, grown).map(|()| first);
             }
-            // The node stays as it is now: give back what it has no use for. The next one is likely to become as
-            // large.
-            capacity = node.state.used;
-            if Pool::size_class(capacity) < room {
-                let bytes = node.with_state(node.state);
-                let cut = node::write_block(writer, &[&bytes], capacity)?;
-                nodes.replace(writer, node.first, cut)?;
+            // The node stays as it is now: give back what it has no use for.
+            if Pool::size_class(head.state.used) < room {
+                let cut = head.copy(writer)?;
+                nodes.replace(writer, first, cut)?;
                 writer.free(at)?;
             }
         }
         let mut draft = NodeDraft::new(id, fields.iter().step_by(2).copied());
         draft.push(id, fields, true, false);
-        let block = draft.write(writer, capacity)?;
-        nodes.insert(writer, id, block)
+        // The node is likely to become as large as the one before.
+        let block = draft.write(writer, last.map_or(0, |last| last.state.used), None)?;
+        nodes.insert(writer, id, block)?;
+        Ok(last.map_or(id, |last| last.first))
+    }
+
+    /// Puts a changed copy, which is not compressed, in the place of a node.
+    fn replace_by_plain(&mut self, node: &NodeHead, copy: u64) -> Result<(), StoreError> {
+        if node.is_compressed() && self.change.compressing(Content::Packed, false).is_none() {
+            self.change.writer.state.expanded_bytes += node.state.used as u64;
+        }
+        self.nodes()
+            .replace(&mut self.change.writer, node.first, copy)?;
+        self.change.writer.free(node.at)
     }
 
     /// Deletes entries; their number.
@@ -193,9 +232,13 @@ impl<'a> StreamEdit<'_, '_, 'a> {
         let reader = self.change.writer.reader();
         let nodes = self.nodes();
         let writer = &mut self.change.writer;
-        let Some(node) = nodes.floor(&reader, id).map(|at| Node::read(&reader, at)) else {
+        let Some(head) = nodes
+            .floor(&reader, id)
+            .map(|at| NodeHead::read(&reader, at))
+        else {
             return Ok(false);
         };
+        let node = head.open(&reader);
         let Some(entry) = node.find(id) else {
             return Ok(false);
         };
@@ -211,12 +254,16 @@ impl<'a> StreamEdit<'_, '_, 'a> {
             state.delete(1);
             state.head = entries.at();
             node::store_state(writer, node.at, &node.state, &state)?;
+            self.note_read(&head);
             return Ok(true);
         }
         let room = writer.pool.usable_size(Offset::from_raw(node.at));
-        let copy = node::write_block(writer, &[&node.without(&entry)], room)?;
-        nodes.replace(writer, node.first, copy)?;
-        writer.free(node.at)?;
+        let (state, body) = node.without(&entry);
+        let copy = NodeHead { state, ..head }.write(writer, (&[&body], false), room)?;
+        self.replace_by_plain(&head, copy)?;
+        if self.change.compressing(Content::Packed, false).is_some() {
+            self.compress_nodes(head.first, head.first)?;
+        }
         Ok(true)
     }
 

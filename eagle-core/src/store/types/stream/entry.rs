@@ -1,6 +1,6 @@
 //! The entry of streams in the table of types.
 
-use super::{StreamRef, defrag, discard};
+use super::{StreamNode, StreamRef, defrag, discard};
 use crate::store::entry::{Kind, TypeCode, ValueType};
 use crate::store::types::Type;
 
@@ -14,7 +14,8 @@ pub(in crate::store) const TYPE: Type = Type {
     name: Kind::Stream.name(),
     len: |reader, blob| super::len(reader, blob.value_word(reader)),
     bytes: |reader, blob, samples| {
-        stream_bytes(&StreamRef::new(*reader, blob.value_word(reader)), samples)
+        let stream = StreamRef::new(*reader, blob.value_word(reader));
+        stream_bytes(&stream, samples, |node| node.head.stored_bytes() as u64)
     },
     copy: |change, blob| change.copied_stream(blob),
     check: |checker, blob| checker.stream(blob),
@@ -28,7 +29,11 @@ pub(in crate::store) const TYPE: Type = Type {
 
 /// About how many bytes a stream takes in addition to its entry: its nodes, by the mean of the first `samples`, its
 /// groups and its remembered messages.
-fn stream_bytes(stream: &StreamRef<'_>, samples: usize) -> u64 {
+pub(in crate::store) fn stream_bytes<'a>(
+    stream: &StreamRef<'a>,
+    samples: usize,
+    node_bytes: fn(&StreamNode<'a>) -> u64,
+) -> u64 {
     /// Bytes of a node's entry in the tree; of the headers of a stream, a group and a consumer; and of a pending
     /// entry, which is in two trees.
     const PLACE_BYTES: u64 = 17;
@@ -40,7 +45,7 @@ fn stream_bytes(stream: &StreamRef<'_>, samples: usize) -> u64 {
     const MESSAGE_BYTES: u64 = 88;
     let (mut bytes, mut sampled) = (0u64, 0u64);
     for node in stream.iter_nodes().take(samples) {
-        bytes += node.bytes() + PLACE_BYTES;
+        bytes += node_bytes(&node) + PLACE_BYTES;
         sampled += 1;
     }
     let total = u128::from(bytes) * u128::from(stream.node_count());

@@ -15,6 +15,7 @@ use crate::store::blocks::{Blob, PoolWriter};
 use crate::store::btree::{Build, LeafEntry};
 use crate::store::change::{Change, Place};
 use crate::store::dash::table;
+use crate::store::encoding::compressed::Content;
 use crate::store::entry::Ttl;
 use crate::store::error::StoreError;
 
@@ -43,7 +44,7 @@ impl NodeImage {
 
     /// A node of a stream that is there.
     pub fn copy_of(node: &StreamNode<'_>) -> NodeImage {
-        NodeImage(NodeDraft::copy_of(node.node()))
+        NodeImage(NodeDraft::copy_of(&node.node()))
     }
 
     /// Appends an entry, whose id is higher than those before it and not below the node's. `fields` are names and
@@ -107,6 +108,13 @@ impl StreamImage {
                 .iter_nodes()
                 .map(|node| NodeImage::copy_of(&node))
                 .collect(),
+            ..StreamImage::without_nodes(stream)
+        }
+    }
+
+    fn without_nodes(stream: &StreamRef<'_>) -> StreamImage {
+        StreamImage {
+            nodes: Vec::new(),
             last_id: stream.last_id(),
             first_id: stream.first_id(),
             max_deleted_id: stream.max_deleted_id(),
@@ -125,17 +133,13 @@ impl StreamImage {
         self.len() == 0
     }
 
-    /// Writes the stream to fresh memory; its header.
-    pub(in crate::store) fn write(
+    /// Writes the stream to fresh memory, with these nodes of `len` entries in the place of its own; its header.
+    fn write_with(
         &self,
         writer: &mut PoolWriter<'_, '_>,
+        nodes: Build<ById>,
+        len: u64,
     ) -> Result<u64, StoreError> {
-        let mut nodes = Build::<ById>::default();
-        for NodeImage(node) in &self.nodes {
-            let a = node.first().ms;
-            let b = node.clone().write(writer, 0)?;
-            nodes.push(writer, LeafEntry { a, b })?;
-        }
         let root = nodes.finish(writer)?;
         let mut groups = Vec::with_capacity(self.groups.len());
         for group in &self.groups {
@@ -147,7 +151,7 @@ impl StreamImage {
         let table = table::build(writer, groups.into_iter())?;
         let words = [
             (TREE_AT, root),
-            (LEN_AT, self.len()),
+            (LEN_AT, len),
             (TABLE_AT, table.raw()),
             (TABLE_LEN_AT, group_count),
             (LAST_AT, self.last_id.ms),
@@ -243,8 +247,9 @@ impl StreamEdit<'_, '_, '_> {
     /// The stream is sound again after [`StreamEdit::set_ids`] and [`StreamEdit::set_first_id`].
     pub fn push_node(&mut self, node: NodeImage) -> Result<(), StoreError> {
         let len = self.stream().len() + node.live();
+        let compressing = self.change.compressing(Content::Packed, true);
         let (id, nodes, writer) = (node.id(), self.nodes(), &mut self.change.writer);
-        let block = node.0.write(writer, 0)?;
+        let block = node.0.write(writer, 0, compressing)?;
         nodes.insert(writer, id, block)?;
         self.settle();
         store_changed(&mut self.change.writer, self.at + LEN_AT, len)
@@ -266,7 +271,18 @@ impl Change<'_, '_> {
         with_producers: Option<&ProducersImage>,
         ttl: Ttl,
     ) -> Result<(), StoreError> {
-        let header = image.write(&mut self.writer)?;
+        let (mut nodes, compressing) = (
+            Build::<ById>::default(),
+            self.compressing(Content::Packed, true),
+        );
+        for NodeImage(node) in &image.nodes {
+            let (a, b) = (
+                node.first().ms,
+                node.write(&mut self.writer, 0, compressing)?,
+            );
+            nodes.push(&mut self.writer, LeafEntry { a, b })?;
+        }
+        let header = image.write_with(&mut self.writer, nodes, image.len())?;
         if let Some(all) = with_producers {
             let word = producers::header_word(all.write(&mut self.writer)?);
             self.writer.fill_word(header + PART_AT, word);
@@ -278,7 +294,16 @@ impl Change<'_, '_> {
     pub(super) fn copied_stream(&mut self, blob: &Blob) -> Result<u64, StoreError> {
         let reader = self.writer.reader();
         let stream = StreamRef::new(reader, blob.value_word(&reader));
-        let header = StreamImage::copy_of(&stream).write(&mut self.writer)?;
+        let mut nodes = Build::<ById>::default();
+        for node in stream.iter_nodes() {
+            let (a, b) = (node.id().ms, node.head.copy(&mut self.writer)?);
+            nodes.push(&mut self.writer, LeafEntry { a, b })?;
+        }
+        let header = StreamImage::without_nodes(&stream).write_with(
+            &mut self.writer,
+            nodes,
+            stream.len(),
+        )?;
         if let Some(all) = stream.producers() {
             let (counters, messages) = ([all.added(), all.duplicates()], all.messages_from(0));
             let block = producers::write(

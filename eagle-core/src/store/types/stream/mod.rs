@@ -27,10 +27,11 @@
 //! header it may also name a block of idempotent producers (`producers`).
 
 mod check;
+mod compressed;
 mod defrag;
 pub(in crate::store) mod discard;
 mod edit;
-pub(super) mod entry;
+pub(in crate::store) mod entry;
 mod group;
 mod id;
 pub(in crate::store) mod image;

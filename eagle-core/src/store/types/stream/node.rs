@@ -4,7 +4,7 @@
 //!   0    u64   ms of the first id          8    u64   its sequence number
 //!   16   u32   bytes used, from offset 0   20   u32   bytes of the same node as a listpack of Redis
 //!   24   u32   entries that live           28   u32   entries that are deleted
-//!   32   u32   head: offset of the first entry that is not trimmed      36   u32   zero
+//!   32   u32   head: offset of the first entry that is not trimmed      36   u32   zero, or stored bytes
 //!   40         names: varint count, then each with its length in front
 //!              entries
 //!
@@ -19,6 +19,9 @@
 //! updated. Trimming only moves the head forward, and all entries before the head count as deleted. Deleting an entry in the middle
 //! rewrites the node.
 //!
+//! In a [compressed](crate::store::types::chunked) node, the *body* from offset 40 on is replaced by its compressed form, whose length
+//! stands at offset 36. The other words describe the plain node, so trimming works as usual.
+//!
 //! Where a node ends shows (`XTRIM ~` removes whole nodes, `XINFO` counts them), and `stream-node-max-bytes` bounds a
 //! listpack. So each node knows how large Redis's listpack of it would be.
 
@@ -27,9 +30,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::id::StreamId;
 use crate::store::blocks::{PoolWriter, Reader};
 use crate::store::dash::{Words, WordsMut};
+use crate::store::encoding::compressed::{Compressed, Content};
 use crate::store::encoding::varint;
 use crate::store::error::StoreError;
-use crate::store::keyspace::Settings;
+use crate::store::keyspace::{Keyspace, Settings};
 use crate::text::integer;
 
 /// Bytes in front of the names.
@@ -100,6 +104,8 @@ pub(in crate::store) struct NodeWords {
     pub(in crate::store) live: u32,
     pub(in crate::store) deleted: u32,
     pub(in crate::store) head: usize,
+    /// The length of the compressed body, or zero.
+    stored: u32,
 }
 
 impl NodeWords {
@@ -108,7 +114,7 @@ impl NodeWords {
         [
             self.used as u64 | listpack_bytes << 32,
             u64::from(self.live) | u64::from(self.deleted) << 32,
-            self.head as u64,
+            self.head as u64 | u64::from(self.stored) << 32,
         ]
     }
 
@@ -127,14 +133,140 @@ impl NodeWords {
     }
 }
 
-/// A node, its header read.
+/// The header of a node.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::store) struct NodeHead {
+    pub(in crate::store) at: u64,
+    pub(in crate::store) first: StreamId,
+    pub(in crate::store) state: NodeWords,
+}
+
+impl NodeHead {
+    /// Reads the header of the node at byte offset `at`.
+    pub(in crate::store) fn read(reader: &Reader<'_>, at: u64) -> NodeHead {
+        let word = |i: u64| reader.load(at + 8 * i);
+        let (used, counts, head) = (word(2), word(3), word(4));
+        let state = NodeWords {
+            used: used as u32 as usize,
+            listpack_bytes: used >> 32,
+            live: counts as u32,
+            deleted: (counts >> 32) as u32,
+            head: head as u32 as usize,
+            stored: (head >> 32) as u32,
+        };
+        let first = StreamId::new(word(0), word(1));
+        NodeHead { at, first, state }
+    }
+
+    pub(in crate::store) fn is_compressed(&self) -> bool {
+        self.state.stored != 0
+    }
+
+    /// The body, if it is compressed.
+    pub(in crate::store) fn compressed<'a>(&self, reader: &Reader<'a>) -> Option<Compressed<'a>> {
+        self.is_compressed()
+            .then(|| Compressed(self.stored_body(reader)))
+    }
+
+    pub(in crate::store) fn stored_body<'a>(&self, reader: &Reader<'a>) -> &'a [u8] {
+        let bytes = reader.bytes(self.at, self.stored_bytes());
+        bytes.get(HEADER_BYTES..).unwrap_or_default()
+    }
+
+    /// The bytes that are used of the node's block.
+    pub(in crate::store) fn stored_bytes(&self) -> usize {
+        match self.state.stored {
+            0 => self.state.used,
+            stored => HEADER_BYTES + stored as usize,
+        }
+    }
+
+    /// The node with its entries.
+    pub(in crate::store) fn open<'a>(&self, reader: &Reader<'a>) -> Node<'a> {
+        let body = match self.compressed(reader) {
+            Some(body) => self.checked(reader.expanded(body)),
+            None => self.stored_body(reader),
+        };
+        Node::of(self.at, self.first, self.state, body)
+    }
+
+    /// Shows the plain body. Unlike [`NodeHead::open`], it keeps no memory for a compressed node.
+    pub(in crate::store) fn with_body<T>(
+        &self,
+        reader: &Reader<'_>,
+        show: impl FnOnce(&[u8]) -> T,
+    ) -> T {
+        match self.compressed(reader) {
+            Some(body) => show(self.checked(&reader.try_expand(body).unwrap_or_default())),
+            None => show(self.stored_body(reader)),
+        }
+    }
+
+    fn checked<'b>(&self, expanded: &'b [u8]) -> &'b [u8] {
+        assert!(
+            HEADER_BYTES + expanded.len() == self.state.used,
+            "a compressed node of a stream is damaged"
+        );
+        expanded
+    }
+
+    /// Writes the same node to a fresh block, with this body. The block has room for `capacity` bytes at least.
+    pub(in crate::store) fn write(
+        mut self,
+        writer: &mut PoolWriter<'_, '_>,
+        (body, is_compressed): (&[&[u8]], bool),
+        capacity: usize,
+    ) -> Result<u64, StoreError> {
+        let len: usize = body.iter().map(|part| part.len()).sum();
+        if u32::try_from(HEADER_BYTES + len).is_err() {
+            return Err(StoreError::OutOfSpace);
+        }
+        self.state.stored = if is_compressed { len as u32 } else { 0 };
+        let [used, counts, head] = self.state.words();
+        let at = writer.alloc(capacity.max(HEADER_BYTES + len))?;
+        writer.fill(
+            at,
+            [self.first.ms, self.first.seq, used, counts, head]
+                .map(u64::to_le_bytes)
+                .as_flattened(),
+        );
+        let mut end = at + HEADER_BYTES as u64;
+        for part in body {
+            writer.fill(end, part);
+            end += part.len() as u64;
+        }
+        Ok(at)
+    }
+
+    /// Writes the node to a fresh block without spare room, in the form that it has.
+    pub(in crate::store) fn copy(
+        &self,
+        writer: &mut PoolWriter<'_, '_>,
+    ) -> Result<u64, StoreError> {
+        let body = self.stored_body(&writer.reader());
+        self.write(writer, (&[body], self.is_compressed()), 0)
+    }
+
+    /// Whether Redis would put no further entry of `value_bytes` bytes of names and values in the node.
+    pub(in crate::store) fn is_full(&self, limits: Limits, value_bytes: u64) -> bool {
+        let bytes_max = match limits.bytes_max {
+            0 => NODE_BYTES_MAX,
+            bytes_max => bytes_max.min(NODE_BYTES_MAX),
+        };
+        let len = u64::from(self.state.live) + u64::from(self.state.deleted);
+        self.state.listpack_bytes + value_bytes >= bytes_max
+            || limits.entries_max > 0 && len >= limits.entries_max
+    }
+}
+
+/// A node with its entries.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::store) struct Node<'a> {
     pub(in crate::store) at: u64,
     pub(in crate::store) first: StreamId,
     pub(in crate::store) state: NodeWords,
-    /// The node from offset 0 to what is used; the words that change are to be taken from `state`.
-    bytes: &'a [u8],
+    /// The plain node from [`HEADER_BYTES`] to what is used.
+    pub(in crate::store) body: &'a [u8],
     names_len: usize,
     names: &'a [u8],
     /// Where the entries begin.
@@ -142,27 +274,8 @@ pub(in crate::store) struct Node<'a> {
 }
 
 impl<'a> Node<'a> {
-    /// Reads the node at byte offset `at`.
-    pub(in crate::store) fn read(reader: &Reader<'a>, at: u64) -> Node<'a> {
-        let word = |i: u64| reader.load(at + 8 * i);
-        let (used, counts) = (word(2), word(3));
-        let state = NodeWords {
-            used: used as u32 as usize,
-            listpack_bytes: used >> 32,
-            live: counts as u32,
-            deleted: (counts >> 32) as u32,
-            head: word(4) as u32 as usize,
-        };
-        Node::of(
-            at,
-            StreamId::new(word(0), word(1)),
-            state,
-            reader.bytes(at, state.used),
-        )
-    }
-
-    fn of(at: u64, first: StreamId, state: NodeWords, bytes: &'a [u8]) -> Node<'a> {
-        let mut rest = bytes.get(HEADER_BYTES..).unwrap_or_default();
+    fn of(at: u64, first: StreamId, state: NodeWords, body: &'a [u8]) -> Node<'a> {
+        let mut rest = body;
         let names_len = varint::take(&mut rest).unwrap_or(0) as usize;
         let names_start = rest;
         for _ in 0..names_len {
@@ -174,16 +287,11 @@ impl<'a> Node<'a> {
             at,
             first,
             state,
-            bytes,
+            body,
             names_len,
             names: &names_start[..names_start.len() - rest.len()],
-            entries_at: bytes.len() - rest.len(),
+            entries_at: HEADER_BYTES + body.len() - rest.len(),
         }
-    }
-
-    /// Entries, deleted ones included.
-    pub(in crate::store) fn len(&self) -> u64 {
-        u64::from(self.state.live) + u64::from(self.state.deleted)
     }
 
     /// The names that entries share.
@@ -200,15 +308,15 @@ impl<'a> Node<'a> {
             names_len: self.names_len,
             names: self.names,
             at: self.entries_at,
-            rest: self.bytes.get(self.entries_at..).unwrap_or_default(),
+            rest: &self.body[self.entries_at - HEADER_BYTES..],
         }
     }
 
     /// The entries that are not trimmed. Those before them are all deleted.
     pub(in crate::store) fn untrimmed(&self) -> Entries<'a> {
         let mut entries = self.entries();
-        if let Some(rest) = self.bytes.get(self.state.head..)
-            && self.state.head > self.entries_at
+        if self.state.head > self.entries_at
+            && let Some(rest) = self.body.get(self.state.head - HEADER_BYTES..)
         {
             (entries.at, entries.rest) = (self.state.head, rest);
         }
@@ -232,16 +340,6 @@ impl<'a> Node<'a> {
             .find(|entry| entry.id == id)
     }
 
-    /// Whether Redis would put no further entry of `value_bytes` bytes of names and values in the node.
-    pub(in crate::store) fn is_full(&self, limits: Limits, value_bytes: u64) -> bool {
-        let bytes_max = match limits.bytes_max {
-            0 => NODE_BYTES_MAX,
-            bytes_max => bytes_max.min(NODE_BYTES_MAX),
-        };
-        self.state.listpack_bytes + value_bytes >= bytes_max
-            || limits.entries_max > 0 && self.len() >= limits.entries_max
-    }
-
     /// The entry as bytes to append, and the state of the node after it.
     pub(in crate::store) fn appended(
         &self,
@@ -259,22 +357,12 @@ impl<'a> Node<'a> {
         state
     }
 
-    /// The node's bytes with other words in front.
-    pub(in crate::store) fn with_state(&self, state: NodeWords) -> Vec<u8> {
-        let mut bytes = self.bytes.to_vec();
-        for (i, word) in state.words().into_iter().enumerate() {
-            bytes[16 + 8 * i..24 + 8 * i].copy_from_slice(&word.to_le_bytes());
-        }
-        bytes
-    }
-
-    /// The node's bytes with one more entry marked as deleted.
-    pub(in crate::store) fn without(&self, entry: &NodeEntry<'_>) -> Vec<u8> {
-        let mut state = self.state;
+    /// The state and the body with one more entry marked as deleted.
+    pub(in crate::store) fn without(&self, entry: &NodeEntry<'_>) -> (NodeWords, Vec<u8>) {
+        let (mut state, mut body) = (self.state, self.body.to_vec());
         state.delete(1);
-        let mut bytes = self.with_state(state);
-        bytes[entry.at] |= DELETED;
-        bytes
+        body[entry.at - HEADER_BYTES] |= DELETED;
+        (state, body)
     }
 }
 
@@ -423,7 +511,7 @@ fn encode(
 /// A node to be written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::store) struct NodeDraft {
-    bytes: Vec<u8>,
+    body: Vec<u8>,
     first: StreamId,
     state: NodeWords,
 }
@@ -436,29 +524,23 @@ impl NodeDraft {
     ) -> NodeDraft {
         /// Header and end mark.
         const LISTPACK_FRAME_BYTES: u64 = 7;
-        let mut bytes = Vec::with_capacity(256);
-        bytes.extend_from_slice(&first.ms.to_le_bytes());
-        bytes.extend_from_slice(&first.seq.to_le_bytes());
-        bytes.resize(HEADER_BYTES, 0);
-        varint::push(&mut bytes, names.len() as u64);
+        let mut body = Vec::with_capacity(256);
+        varint::push(&mut body, names.len() as u64);
         let mut listpack_bytes =
             LISTPACK_FRAME_BYTES + 3 * listpack_int(0) + listpack_int(names.len() as i64);
         for name in names {
-            varint::push_bytes(&mut bytes, name);
+            varint::push_bytes(&mut body, name);
             listpack_bytes += listpack_string(name);
         }
         let state = NodeWords {
-            used: bytes.len(),
+            used: HEADER_BYTES + body.len(),
             listpack_bytes,
             live: 0,
             deleted: 0,
             head: 0,
+            stored: 0,
         };
-        NodeDraft {
-            bytes,
-            first,
-            state,
-        }
+        NodeDraft { body, first, state }
     }
 
     /// Appends an entry; `fields` are names and values in turn.
@@ -469,19 +551,22 @@ impl NodeDraft {
         same: bool,
         deleted: bool,
     ) {
-        self.state.listpack_bytes += encode(self.first, id, fields, same, deleted, &mut self.bytes);
+        self.state.listpack_bytes += encode(self.first, id, fields, same, deleted, &mut self.body);
         let (live, gone) = (self.state.live, self.state.deleted);
         self.state
             .change_counts(live + u32::from(!deleted), gone + u32::from(deleted));
-        self.state.used = self.bytes.len();
+        self.state.used = HEADER_BYTES + self.body.len();
     }
 
     /// A node that is there already.
     pub(in crate::store) fn copy_of(node: &Node<'_>) -> NodeDraft {
         NodeDraft {
-            bytes: node.bytes.to_vec(),
+            body: node.body.to_vec(),
             first: node.first,
-            state: node.state,
+            state: NodeWords {
+                stored: 0,
+                ..node.state
+            },
         }
     }
 
@@ -497,39 +582,28 @@ impl NodeDraft {
 
     /// The bytes that are used.
     pub(in crate::store) fn bytes(&self) -> usize {
-        self.bytes.len()
+        self.state.used
     }
 
-    /// Writes the node to a fresh block with room for `capacity` bytes at least.
+    /// Writes the node to a fresh block with room for `capacity` bytes at least. With `compressing`, it is compressed if that pays.
     pub(in crate::store) fn write(
-        mut self,
+        &self,
         writer: &mut PoolWriter<'_, '_>,
         capacity: usize,
+        compressing: Option<&Keyspace>,
     ) -> Result<u64, StoreError> {
-        for (i, word) in self.state.words().into_iter().enumerate() {
-            self.bytes[16 + 8 * i..24 + 8 * i].copy_from_slice(&word.to_le_bytes());
+        let (at, first, state) = (0, self.first, self.state);
+        let (head, plain) = (
+            NodeHead { at, first, state },
+            (&self.body[..], Content::Packed),
+        );
+        match compressing
+            .and_then(|keyspace| keyspace.compress_written(writer, plain, self.body.len()))
+        {
+            Some(body) => head.write(writer, (&[&body], true), 0),
+            None => head.write(writer, (&[&self.body], false), capacity),
         }
-        write_block(writer, &[&self.bytes], capacity)
     }
-}
-
-/// Writes bytes one after another to a fresh block.
-pub(in crate::store) fn write_block(
-    writer: &mut PoolWriter<'_, '_>,
-    parts: &[&[u8]],
-    capacity: usize,
-) -> Result<u64, StoreError> {
-    let len: usize = parts.iter().map(|part| part.len()).sum();
-    if u32::try_from(len).is_err() {
-        return Err(StoreError::OutOfSpace);
-    }
-    let at = writer.alloc(capacity.max(len))?;
-    let mut end = at;
-    for part in parts {
-        writer.fill(end, part);
-        end += part.len() as u64;
-    }
-    Ok(at)
 }
 
 /// Stores the words of a node that change.
@@ -602,7 +676,7 @@ mod tests {
     }
 
     fn node_of(draft: &NodeDraft) -> Node<'_> {
-        Node::of(0, draft.first, draft.state, &draft.bytes)
+        Node::of(0, draft.first, draft.state, &draft.body)
     }
 
     fn ids() -> impl Strategy<Value = StreamId> {
@@ -638,29 +712,27 @@ mod tests {
                 } else {
                     let mut bytes = Vec::new();
                     let state = node_of(&draft).appended(*id, &slices, &mut bytes);
-                    draft.bytes.extend_from_slice(&bytes);
+                    draft.body.extend_from_slice(&bytes);
                     draft.state = state;
                 }
                 expected.push((*id, fields, gone));
             }
             let node = node_of(&draft);
             prop_assert_eq!(plain(&node), expected.clone());
-            prop_assert_eq!(node.len(), expected.len() as u64);
+            prop_assert_eq!(node.state.live + node.state.deleted, expected.len() as u32);
             prop_assert_eq!(node.last(), *ids.last().unwrap());
             for (id, _, gone) in &expected {
                 prop_assert_eq!(node.find(*id).is_some(), !gone);
             }
             // Deleting in the middle, and trimming by moving the head.
             if let Some(entry) = node.live().last() {
-                let bytes = node.without(&entry);
-                let word = |i: usize| u64::from_le_bytes(bytes[8 * i..8 * i + 8].try_into().unwrap());
-                let state = NodeWords { listpack_bytes: word(2) >> 32, live: word(3) as u32, deleted: (word(3) >> 32) as u32, ..node.state };
+                let (state, bytes) = node.without(&entry);
                 let copy = Node::of(0, first, state, &bytes);
                 prop_assert!(copy.find(entry.id).is_none());
                 prop_assert_eq!(copy.live().count() + 1, node.live().count());
                 let mut state = node.state;
                 state.head = entry.at;
-                let trimmed = Node::of(0, first, state, &draft.bytes);
+                let trimmed = Node::of(0, first, state, &draft.body);
                 prop_assert_eq!(trimmed.live().map(|entry| entry.id).collect::<Vec<_>>(), vec![entry.id]);
                 prop_assert_eq!(trimmed.entries().filter(|entry| !entry.deleted).count(), 1);
             }
@@ -668,7 +740,7 @@ mod tests {
 
         #[test]
         fn damaged_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..200), head: u32) {
-            let state = NodeWords { used: bytes.len(), listpack_bytes: 0, live: 1, deleted: 0, head: head as usize };
+            let state = NodeWords { used: bytes.len(), listpack_bytes: 0, live: 1, deleted: 0, head: head as usize, stored: 0 };
             let node = Node::of(0, StreamId::MIN, state, &bytes);
             prop_assert!(node.entries().count() <= bytes.len());
             node.live().for_each(|entry| entry.fields.for_each(drop));

@@ -2,7 +2,7 @@
 
 use super::id::StreamId;
 use super::index::{Index, Walk};
-use super::node::{Live, Node, NodeEntry, StreamEntry};
+use super::node::{Live, Node, NodeEntry, NodeHead, StreamEntry};
 use super::{
     ADDED_AT, DELIVERED_AT, DELIVERIES_AT, FIRST_AT, LAST_AT, LEN_AT, MAX_DELETED_AT,
     PENDING_CONSUMER_AT, READ_AT, SEEN_AT, TABLE_AT, TABLE_LEN_AT, TREE_AT, active_ms, load_id,
@@ -10,17 +10,35 @@ use super::{
 use crate::store::blocks::{Blob, Reader};
 use crate::store::dash::layout::NodeRef;
 use crate::store::dash::{Words, table, walk};
+use crate::store::keyspace::compression::ReadKey;
 
 /// A stream. Wants the slot locked, and is valid until the stream changes.
 #[derive(Clone, Copy)]
 pub struct StreamRef<'a> {
     pub(super) reader: Reader<'a>,
     pub(in crate::store) at: u64,
+    key: Option<ReadKey<'a>>,
 }
 
 impl<'a> StreamRef<'a> {
     pub(in crate::store) fn new(reader: Reader<'a>, at: u64) -> StreamRef<'a> {
-        StreamRef { reader, at }
+        StreamRef {
+            reader,
+            at,
+            key: None,
+        }
+    }
+
+    /// Lets reads of compressed nodes count for this key.
+    pub(super) fn of_key(self, key: Option<ReadKey<'a>>) -> StreamRef<'a> {
+        StreamRef { key, ..self }
+    }
+
+    /// The node at `at`, whose entries are about to be read.
+    fn open(&mut self, at: u64) -> Node<'a> {
+        let head = NodeHead::read(&self.reader, at);
+        ReadKey::note_once(&mut self.key, head.is_compressed());
+        head.open(&self.reader)
     }
 
     /// Number of entries.
@@ -73,7 +91,8 @@ impl<'a> StreamRef<'a> {
         let mut walk = self.nodes().from(&reader, from);
         std::iter::from_fn(move || {
             let at = walk.next(&reader)?;
-            Some(StreamNode(Node::read(&reader, at)))
+            let head = NodeHead::read(&reader, at);
+            Some(StreamNode { reader, head })
         })
     }
 
@@ -83,7 +102,7 @@ impl<'a> StreamRef<'a> {
         from: StreamId,
         to: StreamId,
     ) -> impl Iterator<Item = StreamEntry<'a>> + use<'a> {
-        let reader = self.reader;
+        let (mut stream, reader) = (*self, self.reader);
         let mut walk = self.nodes().behind(&reader, from);
         // The node that `from` falls in begins before it, unless all begin behind it.
         walk.previous(&reader);
@@ -93,7 +112,7 @@ impl<'a> StreamRef<'a> {
             while !ended {
                 let Some(entries) = &mut node else {
                     let Some(at) = walk.next(&reader) else { break };
-                    node = Some(Node::read(&reader, at).live());
+                    node = Some(stream.open(at).live());
                     continue;
                 };
                 match entries.next() {
@@ -113,7 +132,7 @@ impl<'a> StreamRef<'a> {
         from: StreamId,
         to: StreamId,
     ) -> impl Iterator<Item = StreamEntry<'a>> + use<'a> {
-        let reader = self.reader;
+        let (mut stream, reader) = (*self, self.reader);
         let mut walk: Walk = self.nodes().behind(&reader, to);
         let mut entries: Vec<StreamEntry<'a>> = Vec::new();
         let mut ended = from > to;
@@ -125,7 +144,7 @@ impl<'a> StreamRef<'a> {
                 if ended {
                     return None;
                 }
-                let node = Node::read(&reader, walk.previous(&reader)?);
+                let node = stream.open(walk.previous(&reader)?);
                 ended = node.first <= from;
                 let range = from..=to;
                 let found = node.live().map(|entry| shown(&entry));
@@ -137,7 +156,7 @@ impl<'a> StreamRef<'a> {
     /// The entry with this id.
     pub fn get(&self, id: StreamId) -> Option<StreamEntry<'a>> {
         let at = self.nodes().floor(&self.reader, id)?;
-        let entry = Node::read(&self.reader, at).find(id)?;
+        let entry = { *self }.open(at).find(id)?;
         Some(shown(&entry))
     }
 
@@ -225,36 +244,39 @@ fn shown<'a>(entry: &NodeEntry<'a>) -> StreamEntry<'a> {
 
 /// A node of a stream: entries that are stored together, deleted ones included.
 #[derive(Clone, Copy)]
-pub struct StreamNode<'a>(Node<'a>);
+pub struct StreamNode<'a> {
+    reader: Reader<'a>,
+    pub(super) head: NodeHead,
+}
 
 impl<'a> StreamNode<'a> {
-    pub(super) fn node(&self) -> &Node<'a> {
-        &self.0
+    pub(super) fn node(&self) -> Node<'a> {
+        self.head.open(&self.reader)
     }
 
     /// The id that the node goes by: of the first entry it was made for.
     pub fn id(&self) -> StreamId {
-        self.0.first
+        self.head.first
     }
 
     /// Entries that live, and that are deleted.
     pub fn counts(&self) -> (u32, u32) {
-        (self.0.state.live, self.0.state.deleted)
+        (self.head.state.live, self.head.state.deleted)
     }
 
-    /// Bytes that are used of the node's block.
+    /// Bytes that are used of the node's block, when it is not compressed.
     pub fn bytes(&self) -> u64 {
-        self.0.state.used as u64
+        self.head.state.used as u64
     }
 
     /// The field names that entries share.
     pub fn names(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
-        self.0.names()
+        self.node().names()
     }
 
     /// All entries.
     pub fn entries(&self) -> impl Iterator<Item = NodeEntry<'a>> + use<'a> {
-        self.0.entries()
+        self.node().entries()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::edit::StreamEdit;
 use super::id::StreamId;
-use super::node::{self, Node};
+use super::node::{self, Node, NodeHead};
 use crate::store::dash::WordsMut;
 use crate::store::error::StoreError;
 
@@ -35,18 +35,19 @@ impl StreamEdit<'_, '_, '_> {
                 break;
             }
             let reader = self.change.writer.reader();
-            let node = Node::read(&reader, at);
+            let node = NodeHead::read(&reader, at);
             let live = u64::from(node.state.live);
             if trim.limit > 0 && before - len + live > trim.limit {
                 break;
             }
             let whole = match trim.to {
                 TrimTo::Len(len_max) => len.saturating_sub(live) >= len_max,
-                TrimTo::From(id) => node.last() < id,
+                TrimTo::From(id) => self.ends_before(&node, id),
             };
             if !whole {
                 if !trim.approximate {
-                    len -= self.trim_node(&node, trim.to, len)?;
+                    self.note_read(&node);
+                    len -= self.trim_node(&node.open(&reader), trim.to, len)?;
                 }
                 break;
             }
@@ -59,6 +60,16 @@ impl StreamEdit<'_, '_, '_> {
             self.store_len(len, true)?;
         }
         Ok(before - len)
+    }
+
+    /// Whether all entries of the first node are before `id`. Mostly the ids of the nodes tell that.
+    fn ends_before(&mut self, node: &NodeHead, id: StreamId) -> bool {
+        let reader = self.change.writer.reader();
+        if node.first >= id || self.nodes().floor(&reader, id) != Some(node.at) {
+            return node.first < id;
+        }
+        self.note_read(node);
+        node.open(&reader).last() < id
     }
 
     /// Removes entries from the front of a node that keeps some; `len` are all entries.

@@ -11,11 +11,16 @@ impl<'a> View<'a> {
         let slot = self.slot_of(key);
         let header = self.read(slot, |reader| {
             self.lookup(reader, db, slot, key)
-                .map(|here| header_of(reader, &here.blob))
+                .map(|here| {
+                    Ok((
+                        header_of(reader, &here.blob)?,
+                        self.read_key(reader, db, &here.blob),
+                    ))
+                })
                 .transpose()
         });
-        let header = header.0?;
-        Ok(header.map(|header| StreamRef::new(self.reader(), header)))
+        let stream = |(header, key)| StreamRef::new(self.reader(), header).of_key(Some(key));
+        header.0.map(|header| header.map(stream))
     }
 
     /// The number of entries of the stream at `key`. Needs no lock.

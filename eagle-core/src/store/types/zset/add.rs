@@ -3,6 +3,7 @@
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry as Slot;
 
+use super::dense;
 use super::edit::{ZsetForm, fits, sort};
 use super::sorted::Sorted;
 use crate::store::PREFETCH_MAX;
@@ -10,7 +11,7 @@ use crate::store::change::{Change, Place};
 use crate::store::dash::hash::Hash;
 use crate::store::encoding::PACKED_LEN_USUAL;
 use crate::store::encoding::packed_zset::{PackedZset, Scored};
-use crate::store::entry::{Encoding, Ttl, TypeCode};
+use crate::store::entry::Ttl;
 use crate::store::error::StoreError;
 use crate::store::member_table::hash_and_prefetch;
 
@@ -156,7 +157,7 @@ impl Change<'_, '_> {
                 }
                 Ok(added)
             }
-            Some(ZsetForm::Packed(packed)) => {
+            Some(ZsetForm::Packed(packed) | ZsetForm::Dense(packed)) => {
                 if let [member] = members
                     && let Some(added) = self.add_one_packed(place, packed, *member, rule)?
                 {
@@ -214,7 +215,7 @@ impl Change<'_, '_> {
         Ok(done)
     }
 
-    /// Adds one member to a packed set. `None`, and nothing done, if the set would be too large to stay packed.
+    /// Adds one member to a packed or dense set. `None`, and nothing done, if the set would not keep its form.
     fn add_one_packed(
         &mut self,
         place: &Place<'_>,
@@ -229,21 +230,20 @@ impl Change<'_, '_> {
             Verdict::NotANumber => done.not_a_number = true,
             Verdict::Score(score) if current == Some(score) => done.score = Some(score),
             Verdict::Score(score) => {
-                match span {
-                    Some(_) => done.updated = 1,
-                    None if fits(self.keyspace.settings(), packed.len() + 1, name.len()) => {
-                        done.added = 1;
-                    }
-                    None => return Ok(None),
-                }
+                (done.added, done.updated) = (span.is_none().into(), span.is_some().into());
+                let (is_dense, len) = (dense::is_at(place), packed.len() + done.added);
+                let keeps_form = match is_dense {
+                    true => dense::can_keep(score) && self.wants_dense(place),
+                    false => span.is_some() || fits(self.keyspace.settings(), len, name.len()),
+                };
+                let value = keeps_form.then(|| packed.with(span, (name, score)));
+                let Some(value) =
+                    value.filter(|value| !is_dense || dense::can_hold(len, value.len()))
+                else {
+                    return Ok(None);
+                };
                 done.score = Some(score);
-                let value = packed.with(span, (name, score));
-                self.put_value(
-                    place,
-                    (TypeCode::Zset, Encoding::Listpack),
-                    &value,
-                    Ttl::Keep,
-                )?;
+                self.put_packed(place, &value)?;
             }
         }
         Ok(Some(done))
@@ -257,7 +257,7 @@ impl Change<'_, '_> {
         rule: AddRule,
         ttl: Ttl,
     ) -> Result<Added, StoreError> {
-        let mut done = Added::default();
+        let (mut done, may_pack) = (Added::default(), !dense::is_at(place));
         for &(name, score) in members {
             let here = draft.find(name);
             let current = here.map(|i| draft.members[i].1);
@@ -270,7 +270,9 @@ impl Change<'_, '_> {
                 }
                 (Verdict::Score(score), None) => {
                     draft.push(name, score);
-                    if fits(self.keyspace.settings(), draft.members.len(), draft.longest) {
+                    if may_pack
+                        && fits(self.keyspace.settings(), draft.members.len(), draft.longest)
+                    {
                         draft.forget_sign(draft.members.len() - 1);
                     }
                     done.added += 1;
@@ -280,7 +282,10 @@ impl Change<'_, '_> {
                     if current != Some(score) {
                         draft.members[i].1 = score;
                         let len = draft.members.len();
-                        if done.added == 0 || fits(self.keyspace.settings(), len, draft.longest) {
+                        if may_pack
+                            && (done.added == 0
+                                || fits(self.keyspace.settings(), len, draft.longest))
+                        {
                             draft.forget_sign(i);
                         }
                         done.updated += 1;
@@ -293,7 +298,7 @@ impl Change<'_, '_> {
             let len = draft.members.len();
             let settings = self.keyspace.settings();
             // A packed set stays packed until a member is added, even if the limits have changed.
-            let packable = done.added == 0 || fits(settings, len, draft.longest);
+            let packable = may_pack && (done.added == 0 || fits(settings, len, draft.longest));
             sort(&mut draft.members);
             self.put_members(place, &draft.members, packable, ttl)?;
         }

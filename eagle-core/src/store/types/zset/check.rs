@@ -2,13 +2,29 @@
 
 use std::collections::HashSet;
 
+use super::dense;
 use super::sorted::{Member, Ranks, Sorted, ZSET_HEADER_BYTES};
+use crate::store::blocks::Blob;
 use crate::store::btree::{LeafEntry, verify as tree};
 use crate::store::checker::{Checker, Found, TreeWalk};
 use crate::store::dash::{Words, verify};
 use crate::store::encoding::score::order_key;
+use crate::store::root::VERSION_COLLECTIONS;
 
 impl Checker<'_> {
+    /// Checks the dense sorted set in an entry's blob.
+    pub(super) fn dense(&mut self, blob: &Blob) {
+        self.needs_layout(VERSION_COLLECTIONS, blob.at());
+        let set = dense::members(&self.reader, blob);
+        let places = Vec::from_iter(set.iter().map(|(name, score)| (order_key(score), name)));
+        if places.is_empty() || places.len() != set.len() || !places.is_sorted_by(|a, b| a < b) {
+            self.fault(format!(
+                "blob {:#x} is no proper dense sorted set",
+                blob.at()
+            ));
+        }
+    }
+
     /// Checks a large sorted set. `len` is the number of members that its entry implies; `None` for one in the trash,
     /// whose tree is freed first.
     pub(in crate::store) fn sorted(

@@ -11,11 +11,12 @@
 //! A member's blob stays where it is while its score changes: the tree is changed first, by logged stores that only
 //! holders of the lock see; the store of the score in the blob is the publish. So ZSCORE needs no lock.
 //!
-//! A sorted set never goes back to the packed form.
+//! A sorted set never goes back to the packed form, but compression can make it [dense](super::dense).
 
 use std::ops::Range;
 
-use super::sorted::{Member, Sorted};
+use super::dense;
+use super::sorted::Sorted;
 use crate::store::blocks::{Blob, Reader};
 use crate::store::change::{Change, Contents, FoundEntry, Place};
 use crate::store::encoding::packed_zset::{self, PackedZset, Scored};
@@ -34,10 +35,11 @@ pub struct RemovedMembers {
     pub key_gone: bool,
 }
 
-/// A sorted set in either form.
+/// A sorted set in any form.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::store) enum ZsetForm<'a> {
     Packed(PackedZset<'a>),
+    Dense(PackedZset<'a>),
     Sorted(Sorted),
 }
 
@@ -52,6 +54,7 @@ impl<'a> ZsetForm<'a> {
             Encoding::Skiplist => Ok(ZsetForm::Sorted(Sorted {
                 header: blob.value_word(reader),
             })),
+            Encoding::DENSE_ZSET => Ok(ZsetForm::Dense(dense::members(reader, blob))),
             _ => Ok(ZsetForm::Packed(PackedZset::new(
                 blob.packed(reader),
                 reader.guard,
@@ -62,7 +65,7 @@ impl<'a> ZsetForm<'a> {
     /// Number of members.
     pub(in crate::store) fn len(&self, reader: &Reader<'_>) -> u64 {
         match self {
-            ZsetForm::Packed(packed) => packed.len() as u64,
+            ZsetForm::Packed(packed) | ZsetForm::Dense(packed) => packed.len() as u64,
             ZsetForm::Sorted(sorted) => sorted.len(reader),
         }
     }
@@ -70,7 +73,7 @@ impl<'a> ZsetForm<'a> {
     /// The score of a member.
     pub(in crate::store) fn score(&self, reader: &Reader<'_>, member: &[u8]) -> Option<f64> {
         match self {
-            ZsetForm::Packed(packed) => packed.find(member),
+            ZsetForm::Packed(packed) | ZsetForm::Dense(packed) => packed.find(member),
             ZsetForm::Sorted(sorted) => {
                 let (_, member) = sorted.find(reader, member)?;
                 Some(member.score(reader))
@@ -125,16 +128,44 @@ impl Change<'_, '_> {
         packable: bool,
         ttl: Ttl,
     ) -> Result<(), StoreError> {
+        if !packable
+            && self.wants_dense(place)
+            && let Some(packed) = dense::pack(members)
+        {
+            return self.put_dense(place, &packed, ttl);
+        }
         let mut value = Vec::new();
         let encoding = if packable {
             packed_zset::pack(members, &mut value);
             Encoding::Listpack
         } else {
+            if let Some(here) = place.live().filter(|here| here.blob.is_dense()) {
+                self.writer.state.expanded_bytes +=
+                    dense::large_bytes(&self.writer.reader(), &here.blob);
+            }
             let sorted = Sorted::of(&mut self.writer, members)?;
             value.extend_from_slice(&sorted.header.to_le_bytes());
             Encoding::Skiplist
         };
         self.put_value(place, (TypeCode::Zset, encoding), &value, ttl)
+    }
+
+    /// Replaces the members of the packed or dense set at a place. The set keeps its form.
+    #[inline]
+    pub(super) fn put_packed(
+        &mut self,
+        place: &Place<'_>,
+        packed: &[u8],
+    ) -> Result<(), StoreError> {
+        match dense::is_at(place) {
+            true => self.put_dense(place, packed, Ttl::Keep),
+            false => self.put_value(
+                place,
+                (TypeCode::Zset, Encoding::Listpack),
+                packed,
+                Ttl::Keep,
+            ),
+        }
     }
 
     /// Gives a packed sorted set at a place the form of a large one.
@@ -149,7 +180,7 @@ impl Change<'_, '_> {
                 let members: Vec<Scored<'_>> = packed.iter().collect();
                 self.put_members(place, &members, false, Ttl::Keep)
             }
-            ZsetForm::Sorted(_) => Ok(()),
+            ZsetForm::Dense(_) | ZsetForm::Sorted(_) => Ok(()),
         }
     }
 
@@ -162,24 +193,22 @@ impl Change<'_, '_> {
     ) -> Result<RemovedMembers, StoreError> {
         let reader = self.writer.reader();
         match ZsetForm::read(&reader, &here.blob)? {
-            ZsetForm::Packed(packed) if members.len() == 1 && packed.len() > 1 => {
+            ZsetForm::Packed(packed) | ZsetForm::Dense(packed)
+                if members.len() == 1 && packed.len() > 1 =>
+            {
                 let mut done = RemovedMembers::default();
                 if let Some((span, _)) = packed.locate(members[0]) {
-                    let value = packed.without(span);
-                    self.put_value(
-                        place,
-                        (TypeCode::Zset, Encoding::Listpack),
-                        &value,
-                        Ttl::Keep,
-                    )?;
+                    self.put_packed(place, &packed.without(span))?;
                     done.count = 1;
                 }
                 Ok(done)
             }
-            ZsetForm::Packed(packed) => {
+            ZsetForm::Packed(packed) | ZsetForm::Dense(packed) => {
+                let mut gone = members.to_vec();
+                gone.sort_unstable();
                 let left = packed
                     .iter()
-                    .filter(|(name, _)| !members.contains(name))
+                    .filter(|(name, _)| gone.binary_search(name).is_err())
                     .collect();
                 self.leave_packed(place, packed.len(), left)
             }
@@ -225,13 +254,12 @@ impl Change<'_, '_> {
         }
         let count = (ranks.end - ranks.start) as usize;
         let sorted = match form {
-            ZsetForm::Packed(packed) if count == packed.len() => {
+            ZsetForm::Packed(packed) | ZsetForm::Dense(packed) if count == packed.len() => {
                 return self.leave_packed(place, count, Vec::new());
             }
-            ZsetForm::Packed(packed) => {
+            ZsetForm::Packed(packed) | ZsetForm::Dense(packed) => {
                 let value = packed.without_ranks(ranks.start as usize..ranks.end as usize);
-                let form = (TypeCode::Zset, Encoding::Listpack);
-                self.put_value(place, form, &value, Ttl::Keep)?;
+                self.put_packed(place, &value)?;
                 let key_gone = false;
                 return Ok(RemovedMembers { count, key_gone });
             }
@@ -266,7 +294,9 @@ impl Change<'_, '_> {
         if left.is_empty() {
             self.remove(place, Contents::Discard)?;
         } else if done.count > 0 {
-            self.put_members(place, &left, true, Ttl::Keep)?;
+            let mut packed = Vec::new();
+            packed_zset::pack(&left, &mut packed);
+            self.put_packed(place, &packed)?;
         }
         Ok(done)
     }
@@ -277,13 +307,7 @@ impl Change<'_, '_> {
         let source = Sorted {
             header: blob.value_word(&reader),
         };
-        let mut members = Vec::with_capacity(source.len(&reader) as usize);
-        let mut at = source.tree().first(&reader);
-        while let Some(entry) = at.entry(&reader) {
-            members.push(Member::read(&reader, entry.b).scored(&reader));
-            at.next(&reader);
-        }
-        let copy = Sorted::of(&mut self.writer, &members)?;
+        let copy = Sorted::of(&mut self.writer, &source.members(&reader))?;
         Ok(copy.header)
     }
 }

@@ -51,6 +51,8 @@ fn check(checker: &mut Checker<'_>, blob: &Blob) {
     if blob.is_apart() {
         let header = blob.value_word(&checker.reader);
         checker.sorted(header, 0, Some(checker.reader.load(header + 8)));
+    } else if blob.is_dense() {
+        checker.dense(blob);
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub(in crate::store) mod add;
 mod check;
+pub(in crate::store) mod dense;
 pub(in crate::store) mod edit;
 pub(super) mod entry;
 #[cfg(test)]

@@ -140,7 +140,7 @@ impl<'a> View<'a> {
 impl<'a> ZsetRef<'_, 'a> {
     fn read<T>(&self, gone: T, read: impl Fn(&Reader<'a>, &ZsetForm<'a>) -> T) -> T {
         match self.form {
-            ZsetForm::Packed(_) => read(&self.at.view.reader(), &self.form),
+            ZsetForm::Packed(_) | ZsetForm::Dense(_) => read(&self.at.view.reader(), &self.form),
             ZsetForm::Sorted(_) => self.at.read(&self.form, ZsetForm::read, gone, read),
         }
     }
@@ -165,7 +165,7 @@ impl<'a> ZsetRef<'_, 'a> {
     pub fn encoding(&self) -> Encoding {
         match self.form {
             ZsetForm::Packed(_) => Encoding::Listpack,
-            ZsetForm::Sorted(_) => Encoding::Skiplist,
+            ZsetForm::Dense(_) | ZsetForm::Sorted(_) => Encoding::Skiplist,
         }
     }
 
@@ -178,7 +178,9 @@ impl<'a> ZsetRef<'_, 'a> {
     pub fn scores(&self, members: &[(&[u8], MemberHash)]) -> [Option<f64>; SOUGHT_MAX] {
         assert!(members.len() <= SOUGHT_MAX, "more members than scores");
         self.read([None; SOUGHT_MAX], |reader, form| match form {
-            ZsetForm::Packed(packed) => std::array::from_fn(|i| packed.find(members.get(i)?.0)),
+            ZsetForm::Packed(packed) | ZsetForm::Dense(packed) => {
+                std::array::from_fn(|i| packed.find(members.get(i)?.0))
+            }
             ZsetForm::Sorted(sorted) => sorted.scores(reader, members),
         })
     }
@@ -187,7 +189,9 @@ impl<'a> ZsetRef<'_, 'a> {
     pub fn rank(&self, member: &[u8]) -> Option<u64> {
         let (reader, form) = self.locked();
         match form {
-            ZsetForm::Packed(packed) => packed.rank(member).map(|rank| rank as u64),
+            ZsetForm::Packed(packed) | ZsetForm::Dense(packed) => {
+                packed.rank(member).map(|rank| rank as u64)
+            }
             ZsetForm::Sorted(sorted) => {
                 let score = form.score(&reader, member)?;
                 Some(sorted.place(&reader, (member, score)).position(&reader))
@@ -199,7 +203,7 @@ impl<'a> ZsetRef<'_, 'a> {
     pub fn ranks_by_score(&self, range: &ScoreRange) -> Range<u64> {
         let (reader, form) = self.locked();
         let (start, end) = match form {
-            ZsetForm::Packed(packed) => {
+            ZsetForm::Packed(packed) | ZsetForm::Dense(packed) => {
                 let count = |before: &dyn Fn(u64) -> bool| {
                     let scores = packed.scores().map(order_key);
                     scores.take_while(|&key| before(key)).count() as u64
@@ -231,7 +235,7 @@ impl<'a> ZsetRef<'_, 'a> {
             return 0..0;
         }
         let (start, end) = match form {
-            ZsetForm::Packed(packed) => {
+            ZsetForm::Packed(packed) | ZsetForm::Dense(packed) => {
                 let names: Vec<&[u8]> = packed.iter().map(|(name, _)| name).collect();
                 packed_lex(&names, range, from_end)
             }
@@ -258,7 +262,7 @@ impl<'a> ZsetRef<'_, 'a> {
         let (start, end) = (ranks.start.min(len), ranks.end.min(len));
         let left = end.saturating_sub(start);
         match form {
-            ZsetForm::Packed(packed) => {
+            ZsetForm::Packed(packed) | ZsetForm::Dense(packed) => {
                 let members = packed.iter().skip(start as usize).take(left as usize);
                 let mut members: Vec<Scored<'a>> = members.collect();
                 if reverse {
@@ -290,14 +294,23 @@ impl<'a> ZsetRef<'_, 'a> {
     /// zero begins and ends. A packed set is visited whole.
     pub fn scan(&self, cursor: u64, count: usize, visit: &mut dyn FnMut(&'a [u8], f64)) -> u64 {
         let (reader, form) = self.locked();
+        let mut position = cursor & ((1 << POSITION_BITS) - 1);
         let sorted = match form {
             ZsetForm::Packed(packed) => {
                 packed.iter().for_each(|(name, score)| visit(name, score));
                 return 0;
             }
+            ZsetForm::Dense(packed) => {
+                let all = packed
+                    .iter()
+                    .map(|member| (reader.hasher.hash(member.0), member))
+                    .collect();
+                return walk::scan_flat(all, POSITION_BITS, (position, count), |(name, score)| {
+                    visit(name, score)
+                });
+            }
             ZsetForm::Sorted(sorted) => sorted,
         };
-        let mut position = cursor & ((1 << POSITION_BITS) - 1);
         let mut visited = 0;
         loop {
             let next = walk::scan(&reader, sorted.root(&reader), position, &mut |record| {
@@ -317,7 +330,7 @@ impl<'a> ZsetRef<'_, 'a> {
     pub fn random(&self, rng: &mut dyn FnMut() -> u64) -> (&'a [u8], f64) {
         let (reader, form) = self.locked();
         let drawn = match form {
-            ZsetForm::Packed(packed) => {
+            ZsetForm::Packed(packed) | ZsetForm::Dense(packed) => {
                 let n = rng() % packed.len().max(1) as u64;
                 packed.iter().nth(n as usize)
             }

@@ -149,6 +149,16 @@ impl Sorted {
         })
     }
 
+    /// All members, in order. The slot is locked.
+    pub(super) fn members<'a>(self, reader: &Reader<'a>) -> Vec<Scored<'a>> {
+        let mut members = Vec::with_capacity(self.len(reader) as usize);
+        let mut at = self.tree().first(reader);
+        while let Some(entry) = at.take(reader) {
+            members.push(Member::read(reader, entry.b).scored(reader));
+        }
+        members
+    }
+
     /// A sorted set of these members, which are distinct and in order.
     pub(super) fn of(
         writer: &mut PoolWriter<'_, '_>,

@@ -91,14 +91,14 @@ impl Findings {
         }
         let expansion = expansion_bytes(old, new)?;
         let used = old_info.number("used_memory") + expansion;
-        let is_ours = |info| Release::of(info) == Release::EagleDb;
-        if is_ours(&new_info)
-            && !is_ours(&old_info)
+        if Release::of(&new_info) == Release::EagleDb
             && old.number_setting("list-compress-depth")? > Some(0)
+            && new.number_setting("list-compress-depth")? == Some(0)
+            && !new.is_on("compression")?
         {
             self.warning(format!(
-                "{} compresses long lists (list-compress-depth), and EagleDB does not: they may take several times the memory.",
-                old.address
+                "{} compresses long lists, and {} does not: they may take several times the memory. Set `list-compress-depth` there too.",
+                old.address, new.address
             ));
         }
         let limit = new_info.number("maxmemory");

@@ -59,9 +59,10 @@ fn digest(
     key: &[u8],
     _: &Manners,
 ) -> Result<(), StoreError> {
-    let list = view.list(db, key)?;
-    for element in list.iter().flat_map(|list| list.iter()) {
-        digest.mix(element);
+    if let Some(list) = view.list(db, key)? {
+        list.iter().show_texts(u64::MAX, |element| {
+            digest.mix(element.as_bytes(&mut itoa::Buffer::new()))
+        });
     }
     Ok(())
 }

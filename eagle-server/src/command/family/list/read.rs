@@ -77,9 +77,7 @@ fn lrange(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     };
     let (start, count) = range(start, stop, list.len());
     cx.out.array(count as usize);
-    for element in list.iter_from(start).texts().take(count as usize) {
-        write_text(cx.out, element);
-    }
+    (list.iter_from(start)).show_texts(count, |element| write_text(cx.out, element));
     Ok(Flow::Done)
 }
 

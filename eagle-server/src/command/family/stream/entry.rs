@@ -7,7 +7,7 @@ use crate::command::request::types::digest::Digest;
 use crate::command::request::types::{DataType, Followers, stored_encoding};
 use crate::repl::Rule;
 use eagle_base::config::{EventClasses, Manners};
-use eagle_core::store::{StoreError, StreamId, ValueType, View};
+use eagle_core::store::{StoreError, ValueType, View};
 use eagle_rdb::module_type::Coding;
 use eagle_rdb::{Lack, VERSION_MAX};
 
@@ -85,15 +85,21 @@ fn digest(
     key: &[u8],
     _: &Manners,
 ) -> Result<(), StoreError> {
-    let entries = view
+    for node in view
         .stream(db, key)?
-        .map(|stream| stream.range(StreamId::MIN, StreamId::MAX));
-    for entry in entries.into_iter().flatten() {
-        digest.mix(format!("{}.{}", entry.id.ms, entry.id.seq).as_bytes());
-        for (name, value) in entry.fields {
-            digest.mix(name);
-            digest.mix(value);
-        }
+        .iter()
+        .flat_map(|stream| stream.iter_nodes())
+    {
+        let mix = || {
+            for entry in node.entries().filter(|entry| !entry.deleted) {
+                digest.mix(format!("{}.{}", entry.id.ms, entry.id.seq).as_bytes());
+                for (name, value) in entry.fields {
+                    digest.mix(name);
+                    digest.mix(value);
+                }
+            }
+        };
+        view.read_briefly(mix, std::convert::identity);
     }
     Ok(())
 }

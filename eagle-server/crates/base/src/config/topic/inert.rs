@@ -4,7 +4,7 @@
 //! default, the server logs once that it has no effect. They concern Redis's allocator, its I/O threads and child processes, incremental
 //! rehashing, and OpenSSL.
 //!
-//! `locale-collate` does have an effect. It stands here because its field is part of the released struct.
+//! `locale-collate` and `list-compress-depth` do have an effect. They stand here because their fields are part of the released struct.
 
 use crate::config::directive::topic;
 use crate::config::kind::{INT_MAX, LONG_MAX, PORT, TEXT, YesNo, int, memory};
@@ -49,8 +49,8 @@ topic! {
     /// being killed.
     lua_enable_insecure_api: bool = false,
         "lua-enable-insecure-api", YesNo, HIDDEN, PROTECTED, INERT, LATER;
-    /// Pieces of a list are never compressed.
-    list_compress_depth: u32 = 0, "list-compress-depth", int(0, INT_MAX), INERT;
+    /// Unless this is 0, long lists are compressed even with `compression no`, except for this many chunks at each end (at most 64).
+    list_compress_depth: u32 = 0, "list-compress-depth", int(0, INT_MAX);
     /// TLS key exchange uses only elliptic curves.
     tls_dh_params_file: String = String::new(), "tls-dh-params-file", TEXT, INERT;
     crash_memcheck_enabled: bool = true, "crash-memcheck-enabled", YesNo, INERT;

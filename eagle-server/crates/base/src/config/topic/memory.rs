@@ -117,9 +117,10 @@ topic! {
     active_defrag_max_scan_fields: u64 = 1000, "active-defrag-max-scan-fields", int(1, LONG_MAX), INERT;
     @end_of_config
     maxmemory_policy: Policy = Policy::NoEviction, "maxmemory-policy", OneOfFirst(8);
-    /// Compress cold strings, small collections and JSON documents. Also sets `string-compression`. `undo` expands all values again; `all`
+    /// Compress cold strings, collections, streams and JSON documents. Also sets `string-compression`. `undo` expands all values again; `all`
     /// is for tests.
     compression: StringCompression = StringCompression::No, "compression", OneOf, OWN;
-    /// Like `compression`, but it turns compression on only for strings. `no` and `undo` apply to all types.
+    /// Like `compression`, but it turns compression on only for strings. `undo` applies to all types, and so does `no`, except for
+    /// `list-compress-depth`.
     string_compression: StringCompression = StringCompression::No, "string-compression", OneOf, OWN;
 }

@@ -4,17 +4,13 @@ use std::process::Command;
 
 /// Runs the test `name` in a process of its own. All pools of a process share one epoch, so pins of other tests would delay the
 /// reuse of freed blocks, and some errors show only when blocks are reused.
-pub(super) fn alone(name: &str, test: fn()) {
+pub(crate) fn alone(name: &str, test: fn()) {
     const ALONE: &str = "EAGLE_TEST_ALONE";
     if std::env::var_os(ALONE).is_some() {
         return test();
     }
     let output = Command::new(std::env::current_exe().unwrap())
-        .args([
-            "--exact",
-            &format!("pmem::crash_tests::{name}"),
-            "--nocapture",
-        ])
+        .args(["--exact", name, "--nocapture"])
         .env(ALONE, "1")
         .output()
         .unwrap();

@@ -1,0 +1,211 @@
+//! The compressor's *visit* to a large list or a stream, which goes through its chunks in many steps.
+//!
+//! The ends of a value are used most. So they are treated like a small value: they stay plain while the key is warm, and are expanded when
+//! they are read often. The chunks between them are always compressed.
+//!
+//! A list may shift between two steps, so that the visit skips chunks. A later walk finds them. But a proof must not miss any dictionary, so
+//! it takes those of a list from the list's tree, all under one lock.
+
+use super::recode::new_form;
+use super::{Aim, Compressor, LOCK_WAIT_MAX, Refused, Walk};
+use crate::store::blocks::{Blob, Reader};
+use crate::store::encoding::compressed::Compressed;
+use crate::store::key_slot;
+use crate::store::keyspace::{Keyspace, Worker};
+use crate::store::locks::Access;
+use crate::store::types::chunked::{Chunked, Margin, StoredChunk};
+use crate::store::view::View;
+
+/// The bytes at each end that stay plain if the key was used lately, and if it is read often.
+const WARM_MARGIN_BYTES: usize = 16 << 10;
+const HOT_MARGIN_BYTES: usize = 128 << 10;
+
+/// Under one lock, a visit looks at this many chunks at most, and compresses one.
+const LOCKED_CHUNKS_MAX: usize = 16;
+
+/// An attempt to compress a chunk counts as this many looks.
+const ATTEMPT_LOOKS: usize = 32;
+
+pub(super) struct Visit {
+    db: u8,
+    key: Vec<u8>,
+    /// The next position, or `None` at the end.
+    next: Option<u128>,
+    /// The last position at the start of the visit. A value that grows faster than the compressor works must not hold up the walk.
+    last: Option<u128>,
+    has_compressed: bool,
+}
+
+impl Visit {
+    pub(super) fn new(db: u8, key: &[u8]) -> Visit {
+        Visit {
+            db,
+            key: key.to_vec(),
+            next: Some(0),
+            last: None,
+            has_compressed: false,
+        }
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        self.next.is_none()
+    }
+}
+
+/// The entry at `key` and its value, if that has chunks.
+fn find(view: &View<'_>, db: u8, key: &[u8]) -> Option<(Blob, Chunked)> {
+    let reader = view.reader();
+    let blob = view.lookup(&reader, db, key_slot(key), key)?.blob;
+    Some((blob, Chunked::of(&reader, &blob)?))
+}
+
+impl Compressor {
+    /// Goes on with a visit. Returns the number of looks that this has taken, or `None` if the slot is locked.
+    pub(super) fn visit(
+        &mut self,
+        (keyspace, worker): (&Keyspace, &mut Worker),
+        walk: &mut Walk,
+        visit: &mut Visit,
+        is_warm: &dyn Fn(u32) -> bool,
+    ) -> Option<usize> {
+        let (guard, slots) = (keyspace.pin(), [key_slot(&visit.key)]);
+        let mut view =
+            keyspace.try_view(worker, &guard, Access::Slots(&slots), 0, LOCK_WAIT_MAX)?;
+        let reader = view.reader();
+        let Some((blob, value)) = find(&view, visit.db, &visit.key) else {
+            visit.next = None;
+            return Some(1);
+        };
+        if visit.last.is_none() {
+            visit.last = value.until(&reader, u128::MAX).map(|chunk| chunk.last);
+            if walk.is_proof && matches!(value, Chunked::List(_)) {
+                keyspace
+                    .compression
+                    .note_placed(value.dictionaries(&reader, usize::MAX)?);
+            }
+        }
+        let is_warm = is_warm(blob.clock(&reader));
+        let margin = Margin {
+            chunks: keyspace.compression.depth_of(value.content()),
+            bytes: match self
+                .hot
+                .contains(&reader.hasher.hash(&visit.key).position())
+            {
+                true => HOT_MARGIN_BYTES,
+                false => WARM_MARGIN_BYTES * usize::from(is_warm),
+            },
+        };
+        let (is_inner, mut looks) = (std::cell::LazyCell::new(|| value.inner(&reader, margin)), 0);
+        while looks < LOCKED_CHUNKS_MAX {
+            let position = visit.next.filter(|next| Some(*next) <= visit.last);
+            let Some(mut chunk) = position.and_then(|position| value.from(&reader, position))
+            else {
+                visit.next = None;
+                break;
+            };
+            (visit.next, looks) = (chunk.last.checked_add(1), looks + 1);
+            let name = Refused::place(&visit.key, chunk.at + chunk.plain_bytes as u64);
+            let is_wanted = match chunk.compressed {
+                Some(old) => walk.wants_again(old.number(), || self.refused.has(name)),
+                None if walk.aim == Aim::Compress
+                    && keyspace.compression.takes(value.content())
+                    && !self.refused.has(name) =>
+                {
+                    walk.done.has_met_warm |= is_warm;
+                    is_inner(&chunk)
+                }
+                None => false,
+            };
+            if is_wanted {
+                looks += ATTEMPT_LOOKS;
+                match recode(&mut view, value, &chunk, (walk.aim, walk.leaving)) {
+                    Some(Some(new)) => {
+                        self.count_rewrite(walk, chunk.block_bytes, new.block_bytes);
+                        chunk = new;
+                    }
+                    Some(None) => walk.done.has_left_work = true,
+                    None => self.refused.insert(name),
+                }
+            }
+            if let Some(stored) = chunk.compressed {
+                walk.count(
+                    stored.number(),
+                    chunk.plain_bytes.saturating_sub(stored.0.len()) as u64,
+                );
+                walk.collections += u64::from(!std::mem::replace(&mut visit.has_compressed, true));
+            }
+        }
+        view.commit();
+        Some(looks + 1)
+    }
+}
+
+/// Returns `None` if the chunk should stay as it is, and `Some(None)` if the pool has no room for its new form.
+fn recode<'a>(
+    view: &mut View<'a>,
+    value: Chunked,
+    chunk: &StoredChunk<'_>,
+    goal: (Aim, Option<u8>),
+) -> Option<Option<StoredChunk<'a>>> {
+    let (keyspace, reader): (_, Reader<'a>) = (view.keyspace(), view.reader());
+    if chunk
+        .compressed
+        .is_some_and(|old| reader.try_expand(old).is_none())
+    {
+        // Only a command that reads the chunk reports the damage.
+        return None;
+    }
+    let form = |plain: &[u8]| {
+        new_form(
+            (keyspace, &reader),
+            ((plain, value.content()), plain.len()),
+            chunk.compressed,
+            goal,
+        )
+    };
+    let new = value.with_plain(&reader, chunk, form)??;
+    let replaced = view
+        .change(|change| value.replace(&mut change.writer, chunk, new.as_deref().map(Compressed)));
+    Some(
+        value
+            .from(&view.reader(), chunk.first)
+            .filter(|_| replaced == Ok(true)),
+    )
+}
+
+/// Expands the chunks at the ends of a value that is read often, up to about `bytes_max`. Returns the bytes written, or `None` if `key` has
+/// no such value or is locked.
+pub(super) fn expand_ends(
+    keyspace: &Keyspace,
+    worker: &mut Worker,
+    (db, key): (u8, &[u8]),
+    bytes_max: u64,
+) -> Option<u64> {
+    let (guard, slots) = (keyspace.pin(), [key_slot(key)]);
+    let mut view = keyspace.try_view(worker, &guard, Access::Slots(&slots), 0, LOCK_WAIT_MAX)?;
+    let (_, value) = find(&view, db, key)?;
+    let margin = Margin {
+        chunks: 0,
+        bytes: HOT_MARGIN_BYTES,
+    };
+    let margins = value.margins(&view.reader(), margin);
+    let mut outermost_first = Vec::from_iter(
+        margins
+            .iter()
+            .flat_map(|chunks| chunks.iter().map(|chunk| chunk.first).enumerate()),
+    );
+    outermost_first.sort_unstable();
+    let mut written_bytes = 0;
+    for (_, position) in outermost_first {
+        if written_bytes < bytes_max
+            && let Some(chunk) = value
+                .from(&view.reader(), position)
+                .filter(|chunk| chunk.compressed.is_some())
+            && let Some(Some(new)) = recode(&mut view, value, &chunk, (Aim::Expand, None))
+        {
+            written_bytes += new.block_bytes;
+        }
+    }
+    view.commit();
+    Some(written_bytes)
+}
