@@ -40,9 +40,11 @@ const DOUBLINGS_MAX: u32 = 4;
 const GAIN_SHARE: u64 = 16;
 
 /// The minimum pause before a compression pass that is started by time, and not by the amount of writes. The pause limits such passes to
-/// about 1 % of a core.
+/// about 1 % of a core. While writes go on, it is `BUSY_PAUSE_FACTOR` times as long: each pass would find little, and would compress values
+/// that are soon changed again.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_PER_KEY_US: u64 = 20;
+const BUSY_PAUSE_FACTOR: u32 = 8;
 
 /// The period over which reads of compressed values are counted. Values with many reads in a period are then kept uncompressed for a
 /// while, up to a fixed share of the data.
@@ -141,6 +143,8 @@ struct Job {
     /// The number of allocated and freed bytes that triggered the last pass over the keys.
     cause: u64,
     ended_at: Instant,
+    /// The last value of the total that `traffic` is taken from, and when the job first saw that value.
+    latest_traffic: (u64, Instant),
     has_work: bool,
     /// Writes have waited for the present pass since its start.
     is_awaited: bool,
@@ -161,6 +165,7 @@ impl Job {
             data_bytes: 0,
             cause: 0,
             ended_at: now,
+            latest_traffic: (0, now),
             has_work: false,
             is_awaited: false,
             doublings: 0,
@@ -191,7 +196,7 @@ impl Job {
         }
     }
 
-    fn is_due(&self, node: &Node, aim: Aim) -> bool {
+    fn is_due(&mut self, node: &Node, aim: Aim) -> bool {
         let (keyspace, traffic) = (&node.keyspace, node.pool_traffic());
         // If the pool is larger than memory (*paged*), start passes as rarely as possible, because each pass must read the pool from the
         // disk.
@@ -207,7 +212,12 @@ impl Job {
             Aim::Expand => 0,
             _ => PAUSE_PER_KEY_US,
         };
-        let pause = PAUSE_MIN + Duration::from_micros(per_key_us * key_count(keyspace));
+        if traffic != self.latest_traffic.0 {
+            self.latest_traffic = (traffic, Instant::now());
+        }
+        let is_busy = aim == Aim::Compress && self.latest_traffic.1.elapsed() < PAUSE_MIN / 2;
+        let pause = (PAUSE_MIN + Duration::from_micros(per_key_us * key_count(keyspace)))
+            * if is_busy { BUSY_PAUSE_FACTOR } else { 1 };
         self.aim != Some(aim)
             || traffic >= self.traffic + self.own_traffic + much
             || self.ended_at.elapsed() >= pause

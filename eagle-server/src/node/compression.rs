@@ -78,9 +78,12 @@ impl Node {
         self.has_more_data_than(&self.services().compression.replicated_above)
     }
 
-    /// Whether the values of RESTORE and of a slot import are compressed as they are written.
-    pub(crate) fn compresses_restored(&self) -> bool {
-        self.has_more_data_than(&self.services().compression.restored_above)
+    /// Whether the values of RESTORE and of a slot import are compressed as they are written. `payload_bytes` are about to be restored.
+    pub(crate) fn compresses_restored(&self, payload_bytes: usize) -> bool {
+        /// A payload is compressed too, but less.
+        const PAYLOAD_FACTOR: u64 = 4;
+        let above = self.services().compression.restored_above.load(Relaxed);
+        above != 0 && self.data_bytes() + PAYLOAD_FACTOR * payload_bytes as u64 > above
     }
 
     /// Whether the values of clients are compressed as they are written.
@@ -173,7 +176,7 @@ impl Node {
 
     /// Whether a RESTORE of `bytes` should wait for [`Node::train_dictionary`]. Without a dictionary, its values may not fit.
     pub(crate) fn restore_needs_training(&self, bytes: u64) -> bool {
-        if !self.compresses_restored() || self.keyspace.compression_counts().dictionaries > 0 {
+        if !self.compresses_restored(0) || self.keyspace.compression_counts().dictionaries > 0 {
             return false;
         }
         let restored_bytes = &self.services().compression.restored_bytes;

@@ -116,7 +116,7 @@ fn a_depth_compresses_only_lists() {
     KINDS
         .iter()
         .for_each(|kind| write(&mut client, kind, 0..1000));
-    client.call(&["SET", "string", &record(0, 0)]).assert_ok();
+    client.call(&["SET", "string", &record(0, 1)]).assert_ok();
     call(&mut client, "CONFIG SET list-compress-depth 1").assert_ok();
     wait_figure(&mut client, "compression_collections", |count| count == 1);
     assert!(call(&mut client, "DEBUG STORED-BYTES list").int() < 300_000);

@@ -333,7 +333,10 @@ fn a_move_to_a_server_without_compression_counts_the_plain_size() {
         .option("repl-diskless-sync-delay", "0")
         .start();
     for (mode, depth, may_grow) in [("no", "0", true), ("no", "2", false), ("yes", "0", false)] {
-        let new = launch(mode).option("list-compress-depth", depth).start();
+        let new = Launch::eagledb()
+            .option("compression", mode)
+            .option("list-compress-depth", depth)
+            .start();
         let said = admin::run(&[
             "move",
             "--from",

@@ -178,6 +178,40 @@ fn a_lack_of_room_is_found_before_the_target_is_emptied() {
 }
 
 #[test]
+fn data_that_fit_compressed_replace_those_of_a_target_that_compresses() {
+    let (source, backup) = (at_once(Launch::eagledb()).start(), TempDir::new().unwrap());
+    let mut client = source.client();
+    for number in 0..8000 {
+        let text = super::compression::record(0, number);
+        let lines = [
+            format!("SET s{number} {text}"),
+            format!("HSET h{number} data {text}"),
+            format!("LPUSH list{} {text}", number % 20),
+        ];
+        client.run_all(&lines.map(|line| Vec::from_iter(line.split(' ').map(str::to_owned))));
+    }
+    run("backup", &source, backup.path(), &[]).success();
+    let target = |mode, limit| {
+        occupied(
+            Launch::eagledb()
+                .option("compression", mode)
+                .option("maxmemory", limit),
+        )
+    };
+    for (mode, limit) in [("no", "8mb"), ("yes", "3mb")] {
+        assert_refused(
+            &target(mode, limit),
+            backup.path(),
+            &[],
+            "maxmemory there leaves",
+        );
+    }
+    let target = target("yes", "8mb");
+    run("restore", &target, backup.path(), &["--replace"]).success();
+    assert_eq!(digest(&target), digest(&source));
+}
+
+#[test]
 fn a_shard_that_waits_for_another_is_not_cut_off_as_idle() {
     let source = at_once(Launch::eagledb()).start();
     let mut client = source.client();

@@ -31,7 +31,7 @@ fn fixture() -> Fixture {
     it
 }
 
-/// Appends elements of 1,000 bytes: eight fill the chunk of a list, and four the node of a stream.
+/// Appends elements of 1,000 bytes: up to eight fill the chunk of a list, and four the node of a stream.
 fn append(it: &mut Fixture, is_stream: bool, db: u8, numbers: std::ops::Range<usize>) {
     for number in numbers {
         let (id, element) = (StreamId::new(number as u64 + 1, 0), element(number));
@@ -72,7 +72,7 @@ fn warm_walk(it: &mut Fixture, compressor: &mut Compressor) {
 
 #[test]
 fn the_ends_stay_plain_while_the_key_is_warm_and_the_reported_size_stays_the_same() {
-    for (is_stream, warm) in [(false, "...cc..."), (true, ".....cccccc.....")] {
+    for (is_stream, warm) in [(false, "....ccc..."), (true, ".....cccccc.....")] {
         let mut it = fixture();
         append(&mut it, is_stream, 0, 0..64);
         add_dictionary(&it.keyspace, 0);
@@ -96,7 +96,7 @@ fn the_ends_stay_plain_while_the_key_is_warm_and_the_reported_size_stays_the_sam
 
 #[test]
 fn a_depth_compresses_only_the_inner_chunks_of_lists() {
-    for (is_stream, expected) in [(false, "..cccc.."), (true, "................")] {
+    for (is_stream, expected) in [(false, "..cccccc.."), (true, "................")] {
         let mut it = fixture();
         it.keyspace.compress_collections(false);
         it.keyspace.compress_lists(2, true);

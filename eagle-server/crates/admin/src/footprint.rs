@@ -4,12 +4,13 @@
 //! Valkey needs somewhat less, and EagleDB much less for its structures.
 
 use super::release::Release;
+use super::shrinkage::Shrinkage;
 use eagle_core::text::integer::parse_i64;
 use eagle_rdb::cursor::Cursor;
 use eagle_rdb::module_value::AnyValue;
 use eagle_rdb::reader::AnyKey;
 use eagle_rdb::{DecodeError, Value, length, string};
-use std::ops::Add;
+use std::ops::{Add, RangeInclusive};
 
 /// The object, and the entry in the table of keys.
 const KEY_BYTES: u64 = 64;
@@ -28,6 +29,13 @@ const PENDING_BYTES: u64 = 128;
 const PACKED_COUNT_MAX: usize = 128;
 const PACKED_LEN_MAX: usize = 64;
 const INTSET_COUNT_MAX: usize = 512;
+/// The limits of the strings, collections and hashes that EagleDB compresses, and of its dense sorted sets.
+const COMPRESSED_STRING_BYTES: RangeInclusive<u64> = 64..=128 << 10;
+const COMPRESSED_COLLECTION_BYTES: RangeInclusive<u64> = 64..=16 << 10;
+const COMPRESSED_FIELDS_MAX: usize = 384;
+const DENSE_COUNT_MAX: usize = 1024;
+/// The head of a compressed value, and the rounding of its block.
+const COMPRESSED_VALUE_BYTES: u64 = 16;
 
 /// The memory of some keys.
 #[derive(Clone, Copy, Default)]
@@ -36,15 +44,27 @@ pub struct Footprint {
     data: u64,
     /// The tables and lists that hold them, in Redis.
     structure: u64,
+    /// In EagleDB with compression: the bytes that shrink, before they do, and all other bytes.
+    shrinking: u64,
+    not_shrinking: u64,
 }
 
 impl Footprint {
-    pub fn of(key: &AnyKey<'_>) -> Footprint {
-        let value = match &key.value {
-            AnyValue::Redis(value) => Footprint::of_value(value, key.encoded),
-            AnyValue::Produced(image, _) => {
-                Footprint::of_value(&Value::Stream(image.clone()), key.encoded)
+    /// `shrinkage` gets the bytes that compression would shrink.
+    pub fn of(key: &AnyKey<'_>, shrinkage: &mut Shrinkage) -> Footprint {
+        let mut of_value = |value: &Value<'_>| {
+            let plain = Footprint::of_value(value, key.encoded);
+            let (shrinking, not_shrinking) =
+                compressed(value, key.encoded, shrinkage).unwrap_or((0, plain.not_shrinking));
+            Footprint {
+                shrinking,
+                not_shrinking,
+                ..plain
             }
+        };
+        let value = match &key.value {
+            AnyValue::Redis(value) => of_value(value),
+            AnyValue::Produced(image, _) => of_value(&Value::Stream(image.clone())),
             AnyValue::Module(value) => data(allocated(value.bytes)),
         };
         let expiry = key.expires_at_ms.map_or(0, |_| EXPIRY_BYTES);
@@ -97,7 +117,8 @@ impl Footprint {
             Value::Array(array) => table(0, array.lengths().map(|len| len + size_of::<u64>()), 0),
             Value::Stream(image) => {
                 let pendings: usize = image.groups.iter().map(|group| group.pendings.len()).sum();
-                let nodes = stream_nodes(encoded).unwrap_or(encoded.len() as u64);
+                let nodes = stream_nodes(encoded, |node| allocated(node.len() as u64))
+                    .unwrap_or(encoded.len() as u64);
                 data(nodes)
                     + structure(
                         TABLE_BYTES * (1 + image.nodes.len() as u64)
@@ -110,11 +131,67 @@ impl Footprint {
     /// The bytes in a server of this release.
     pub fn bytes_in(self, release: Release) -> u64 {
         match release {
-            // Measured with small strings, hashes, sets and sorted sets.
-            Release::EagleDb => self.data + self.structure * 2 / 5,
+            Release::EagleDb => self.data + in_eagledb(self.structure),
             _ => self.data + self.structure,
         }
     }
+
+    /// The bytes in EagleDB with `compression yes`, which leaves this share of the bytes that shrink.
+    pub fn compressed_bytes(self, share: f64) -> u64 {
+        (self.not_shrinking + (self.shrinking as f64 * share) as u64)
+            .min(self.bytes_in(Release::EagleDb))
+    }
+}
+
+/// Measured with small strings, hashes, sets and sorted sets.
+fn in_eagledb(structure: u64) -> u64 {
+    structure * 2 / 5
+}
+
+/// The bytes of a value that compression shrinks, and its other bytes; `None` if the value stays as it is.
+fn compressed(value: &Value<'_>, encoded: &[u8], shrinkage: &mut Shrinkage) -> Option<(u64, u64)> {
+    let fits =
+        |lens: &mut dyn Iterator<Item = usize>| COMPRESSED_COLLECTION_BYTES.contains(&packed(lens));
+    let shrinking = match value {
+        Value::String(bytes) if COMPRESSED_STRING_BYTES.contains(&(bytes.len() as u64)) => {
+            shrinkage.add([&bytes[..]].into_iter())
+        }
+        Value::Hash(pairs) | Value::PackedHash(pairs) if pairs.len() <= COMPRESSED_FIELDS_MAX => {
+            let parts = pairs
+                .iter()
+                .flat_map(|(name, value)| [&name[..], &value[..]]);
+            fits(&mut parts.clone().map(<[u8]>::len)).then(|| shrinkage.add(parts))?
+        }
+        Value::Set(members)
+            if members.len() <= PACKED_COUNT_MAX
+                && members.iter().all(|member| member.len() <= PACKED_LEN_MAX) =>
+        {
+            shrinkage.add(members.iter().map(|member| &member[..]))
+        }
+        Value::Zset(members) if members.len() <= DENSE_COUNT_MAX => {
+            let mut lens = members.iter().map(|(member, _)| {
+                parse_i64(member).map_or(member.len(), |_| size_of::<i64>()) + size_of::<f64>()
+            });
+            let bytes = packed(lens.clone());
+            return fits(&mut lens).then_some((0, bytes));
+        }
+        Value::List(elements) => (elements
+            .chunks(16)
+            .map(|some| shrinkage.add(some.iter().map(|element| &element[..]))))
+        .sum(),
+        Value::Stream(image) => {
+            let pendings: usize = image.groups.iter().map(|group| group.pendings.len()).sum();
+            let nodes = stream_nodes(encoded, |node| shrinkage.add([node].into_iter())).ok()?;
+            return Some((
+                nodes,
+                in_eagledb(
+                    TABLE_BYTES * (1 + image.nodes.len() as u64) + pendings as u64 * PENDING_BYTES,
+                ),
+            ));
+        }
+        _ => return None,
+    };
+    Some((shrinking, COMPRESSED_VALUE_BYTES))
 }
 
 impl Add for Footprint {
@@ -124,16 +201,26 @@ impl Add for Footprint {
         Footprint {
             data: self.data + other.data,
             structure: self.structure + other.structure,
+            shrinking: self.shrinking + other.shrinking,
+            not_shrinking: self.not_shrinking + other.not_shrinking,
         }
     }
 }
 
 fn data(data: u64) -> Footprint {
-    Footprint { data, structure: 0 }
+    Footprint {
+        data,
+        not_shrinking: data,
+        ..Footprint::default()
+    }
 }
 
 fn structure(structure: u64) -> Footprint {
-    Footprint { data: 0, structure }
+    Footprint {
+        structure,
+        not_shrinking: in_eagledb(structure),
+        ..Footprint::default()
+    }
 }
 
 /// A collection of `count` elements, whose strings have the lengths `lens`.
@@ -157,12 +244,12 @@ fn packed(lens: impl Iterator<Item = usize>) -> u64 {
     lens.map(|len| len as u64 + PACKED_ENTRY_BYTES).sum()
 }
 
-/// The memory of an encoded stream's nodes, which are compressed only in the file.
-fn stream_nodes(encoded: &[u8]) -> Result<u64, DecodeError> {
+/// The sum of `measure` over the strings of an encoded stream's nodes, as they are outside the file.
+fn stream_nodes(encoded: &[u8], mut measure: impl FnMut(&[u8]) -> u64) -> Result<u64, DecodeError> {
     let (mut cursor, mut bytes) = (Cursor::new(encoded), 0);
     // Each node is two strings: its first ID and its entries.
     for _ in 0..2 * length::read_count(&mut cursor, 2)? {
-        bytes += allocated(string::read(&mut cursor)?.len() as u64);
+        bytes += measure(&string::read(&mut cursor)?);
     }
     Ok(bytes)
 }

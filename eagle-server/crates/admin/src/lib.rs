@@ -31,6 +31,7 @@ mod pool;
 mod release;
 mod reshape;
 mod seed;
+mod shrinkage;
 mod site;
 mod snapshot;
 mod standby;

@@ -6,6 +6,7 @@ use super::footprint::Footprint;
 use super::outcome::{Failure, fail, percent};
 use super::peer::{Info, Peer};
 use super::release::{Release, module_release};
+use super::shrinkage::Shrinkage;
 use super::waiting;
 use eagle_cluster::{SLOT_COUNT, SlotSet};
 use eagle_core::store::key_slot;
@@ -52,6 +53,8 @@ pub struct Contents {
     first_produced: Option<Vec<u8>>,
     /// For each slot, the memory that its keys take in a server. Empty if there are no keys.
     memory: Vec<Footprint>,
+    /// The share that compression leaves of the bytes that it shrinks.
+    compressed_share: f64,
 }
 
 /// The keys of a snapshot that count.
@@ -121,13 +124,16 @@ impl Contents {
         }
     }
 
-    /// About how many bytes the keys of these slots take in a server of this release.
-    pub fn memory_of(&self, slots: &SlotSet, release: Release) -> u64 {
+    /// About how many bytes the keys of these slots take in a server of this release. `compresses`: it is EagleDB with `compression yes`.
+    pub fn memory_of(&self, slots: &SlotSet, release: Release, compresses: bool) -> u64 {
         let footprints = slots
             .iter()
             .filter_map(|slot| self.memory.get(usize::from(slot)));
         footprints
-            .map(|footprint| footprint.bytes_in(release))
+            .map(|footprint| match compresses {
+                true => footprint.compressed_bytes(self.compressed_share),
+                false => footprint.bytes_in(release),
+            })
             .sum()
     }
 
@@ -305,6 +311,7 @@ pub fn sift(
     }
     Ok(Contents {
         bytes: reader.position(),
+        compressed_share: surveyor.shrinkage.share(),
         ..surveyor.contents
     })
 }
@@ -332,6 +339,7 @@ fn explained(error: ReadError) -> io::Error {
 #[derive(Default)]
 struct Surveyor {
     contents: Contents,
+    shrinkage: Shrinkage,
     /// The last key, if it is in the requested slots, and whether it is a hash.
     last_key: Option<(Vec<u8>, bool)>,
 }
@@ -349,7 +357,7 @@ impl Surveyor {
                     .memory
                     .resize(SLOT_COUNT.into(), Footprint::default());
                 let memory = &mut contents.memory[usize::from(key_slot(&key.key))];
-                *memory = *memory + Footprint::of(&key);
+                *memory = *memory + Footprint::of(&key, &mut self.shrinkage);
                 match &key.value {
                     AnyValue::Module(value) => contents.note_module_value(&key.key, value),
                     AnyValue::Redis(Value::Array(_)) => {

@@ -283,7 +283,8 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return cx.reply_ok();
     }
     let old = type_at(&cx.view, db, key);
-    cx.view.compress_strings(cx.node.compresses_restored());
+    cx.view
+        .compress_strings(cx.node.compresses_restored(payload.len()));
     let stored = value.store(&mut cx.view, db, key, expiry);
     cx.view.compress_strings(false);
     stored?;
@@ -466,7 +467,7 @@ impl Restoration {
             Ok(value) => value,
             Err(error) => return error.into(),
         };
-        let compresses = node.compresses_restored();
+        let compresses = node.compresses_restored(self.words[3].len());
         if compresses {
             node.train_dictionary();
         }

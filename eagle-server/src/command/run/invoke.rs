@@ -164,7 +164,7 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, start: Start<'_>) -> Flow
     match cx.origin() {
         Origin::Client => cx.view.compress_strings(cx.node.compresses_written()),
         Origin::Primary | Origin::File => cx.view.compress_strings(cx.node.compresses_replicated()),
-        Origin::Import => cx.view.compress_strings(cx.node.compresses_restored()),
+        Origin::Import => cx.view.compress_strings(cx.node.compresses_restored(0)),
     }
     let mut outcome = call_handler(cx, request);
     if is_pool_full(&outcome) {

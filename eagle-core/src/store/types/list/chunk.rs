@@ -11,8 +11,7 @@
 //! Elements are added by writing them beside the run, where nobody reads, and then storing the state; they are taken
 //! off by storing the state. An element too long for a chunk has one of its own, which has no spare space.
 //!
-//! A compressed chunk keeps the state and the size of its space. So elements can be taken off it too, and expanding it gives the chunk
-//! that the list would have without compression.
+//! A compressed chunk keeps the state and the size of its space. So elements can be taken off it too, which needs no room in the pool.
 
 use super::{Chunks, End};
 use crate::store::blocks::{PoolWriter, Reader};
@@ -253,7 +252,7 @@ impl Chunk {
     }
 
     /// Bytes of the block when the chunk is not compressed.
-    pub(in crate::store) fn plain_block_bytes(&self) -> u64 {
+    fn plain_block_bytes(&self) -> u64 {
         HEAD_BYTES + self.capacity() as u64
     }
 

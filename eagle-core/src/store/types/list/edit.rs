@@ -118,7 +118,6 @@ impl Change<'_, '_> {
             if chunk.is_drained() || count > 1 {
                 let limits = self.keyspace.settings().list_limits();
                 large.shrink_popped(&mut self.writer, end, &limits)?;
-                self.compress_ends(large)?;
             }
             self.note_change(place.db, place.key);
             self.notes.dirty += count - 1;
@@ -139,7 +138,6 @@ impl Change<'_, '_> {
         {
             let limits = self.keyspace.settings().list_limits();
             large.shrink_popped(&mut self.writer, end, &limits)?;
-            self.compress_ends(large)?;
         }
         Ok(Popped {
             count,
@@ -158,16 +156,6 @@ impl Change<'_, '_> {
             Ok(copy) => large.adopt_end(&mut self.writer, &chunk, copy),
             Err(_) => Ok(chunk),
         }
-    }
-
-    /// Compresses the first and the last chunk, if changed values are compressed at once.
-    fn compress_ends(&mut self, large: Large) -> Result<(), StoreError> {
-        if self.compressing(Content::ListChunk, false).is_some() {
-            for index in [0, u128::from(large.len(&self.writer.reader()) - 1)] {
-                self.compress_written_chunks(Chunked::List(large), index..=index)?;
-            }
-        }
-        Ok(())
     }
 
     fn len_of(&self, form: &ListForm<'_>) -> u64 {
@@ -203,7 +191,6 @@ impl Change<'_, '_> {
                 self.keyspace.compression.note_read(place.db, place.key, 0);
             }
             large.shrink_trimmed(&mut self.writer, trimmed, &limits)?;
-            self.compress_ends(large)?;
         }
         Ok(total - kept)
     }

@@ -11,6 +11,9 @@ use crate::store::encoding::run::{self, element_bytes};
 use crate::store::entry::Text;
 use crate::store::error::StoreError;
 
+/// A push expands a compressed chunk of at most this size. Otherwise it begins a new chunk, so that less is compressed again.
+const EXPANDED_BYTES_MAX: usize = 1024;
+
 impl Large {
     /// Adds elements at an end, one after another, the last of them outermost.
     pub(super) fn push(
@@ -55,14 +58,10 @@ impl Large {
         end: End,
         limits: &Limits,
     ) -> Result<usize, StoreError> {
-        if piece.len == 0 {
+        if piece.len == 0 || chunk.is_compressed() && chunk.run_bytes() > EXPANDED_BYTES_MAX {
             return Ok(0);
         }
-        if piece.bytes.len() <= chunk.spare(end) && chunk.is_tagged() {
-            let chunk = match chunk.is_compressed() {
-                true => self.expand_pushed(writer, chunk)?,
-                false => *chunk,
-            };
+        if piece.bytes.len() <= chunk.spare(end) && chunk.is_tagged() && !chunk.is_compressed() {
             let state = chunk.extend(writer, &piece.bytes, piece.len, end)?;
             match piece.len == pushed {
                 true => writer.publish(chunk.at, state)?,
@@ -87,17 +86,6 @@ impl Large {
         self.set_end(writer, end, at)?;
         writer.free(chunk.at)?;
         Ok(piece.len)
-    }
-
-    #[cold]
-    fn expand_pushed(
-        self,
-        writer: &mut PoolWriter<'_, '_>,
-        chunk: &Chunk,
-    ) -> Result<Chunk, StoreError> {
-        Large::note_expanded(writer, chunk);
-        let copy = chunk.copy_plain(writer)?;
-        self.adopt_end(writer, chunk, copy)
     }
 
     /// Counts a chunk that is about to be stored plain, if it is compressed.

@@ -176,26 +176,26 @@ impl<'v> ListRef<'v> {
 
     /// Bytes of the pool that the list occupies besides its entry, roughly for the tree's nodes.
     pub fn bytes(&self) -> u64 {
-        self.bytes_by(Chunk::block_bytes)
-    }
-
-    /// Like [`ListRef::bytes`], if no chunk were compressed.
-    pub(in crate::store) fn plain_bytes(&self) -> u64 {
-        self.bytes_by(Chunk::plain_block_bytes)
-    }
-
-    fn bytes_by(&self, block_bytes: fn(&Chunk) -> u64) -> u64 {
         const NODE_BYTES: u64 = 17;
-        match self.form {
-            ListForm::Packed(_) => 0,
-            ListForm::Large(large) => {
-                let chunks = large.chunks(&self.reader);
-                let blocks = chunks
-                    .iter()
-                    .map(|&at| block_bytes(&Chunk::load(&self.reader, at)));
-                HEADER_BYTES as u64 + blocks.sum::<u64>() + NODE_BYTES * chunks.len() as u64
-            }
-        }
+        self.sum(|chunk| chunk.block_bytes() + NODE_BYTES)
+    }
+
+    /// About the same without compression. The result depends only on the elements, and not on how they are cut into chunks.
+    pub(in crate::store) fn plain_bytes(&self) -> u64 {
+        let bytes = self.sum(|chunk| chunk.run_bytes() as u64);
+        bytes + bytes / super::room::SHARE as u64
+    }
+
+    /// The bytes of the header, plus `bytes` of each chunk.
+    fn sum(&self, bytes: impl Fn(&Chunk) -> u64) -> u64 {
+        let ListForm::Large(large) = self.form else {
+            return 0;
+        };
+        let chunks = large.chunks(&self.reader).into_iter();
+        HEADER_BYTES as u64
+            + chunks
+                .map(|at| bytes(&Chunk::load(&self.reader, at)))
+                .sum::<u64>()
     }
 }
 

@@ -14,7 +14,7 @@ use crate::store::dash::WordsMut;
 use crate::store::error::StoreError;
 
 /// A list's room is its bytes divided by this.
-const SHARE: usize = 16;
+pub(super) const SHARE: usize = 16;
 
 /// The least room of a queue.
 const QUEUE_ROOM_MIN: usize = 1024;
@@ -124,7 +124,7 @@ impl Large {
         chunk: &Chunk,
     ) -> Result<u64, StoreError> {
         let needed = Pool::size_class(HEAD_BYTES as usize + chunk.run_bytes());
-        if chunk.plain_block_bytes() as usize <= needed + needed / SHARE {
+        if chunk.is_compressed() || chunk.block_bytes() as usize <= needed + needed / SHARE {
             return Ok(chunk.at);
         }
         let at = chunk.copy(writer, 0, End::Head)?;
@@ -141,7 +141,7 @@ impl Large {
     ) -> Result<(), StoreError> {
         match self
             .lone_chunk(writer)
-            .filter(|(chunk, _)| chunk.is_drained())
+            .filter(|(chunk, _)| chunk.is_drained() && !chunk.is_compressed())
         {
             Some((chunk, at)) => {
                 let capacity = Load::of(&chunk).capacity(chunk.run_bytes(), limits);
@@ -161,7 +161,7 @@ impl Large {
     ) -> Result<(), StoreError> {
         let is_lone = self.lone_chunk(writer).is_some();
         for at in [end, end.other()] {
-            let Some(chunk) = self.end(writer, at) else {
+            let Some(chunk) = self.end(writer, at).filter(|chunk| !chunk.is_compressed()) else {
                 continue;
             };
             let (load, to) = (Load::of(&chunk), if is_lone { end.other() } else { at });

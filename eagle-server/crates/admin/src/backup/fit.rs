@@ -63,6 +63,18 @@ fn check_lengths(peer: &mut Peer<'_>, stored: &Stored) -> Result<(), Failure> {
     Ok(())
 }
 
+/// About how many bytes the backup's keys of these slots take in this server.
+fn needed_bytes(peer: &mut Peer<'_>, slots: &SlotSet, stored: &Stored) -> Result<u64, Failure> {
+    let release = Release::of(&peer.info()?);
+    let compresses = release == Release::EagleDb
+        && peer.is_on("compression")?
+        && peer.is_on("string-compression")?;
+    Ok(stored
+        .contents()
+        .map(|contents| contents.memory_of(slots, release, compresses))
+        .sum())
+}
+
 /// Fails unless a standby's primary can hold its part of the data instead of its own. `maxmemory` does not apply there.
 pub fn check_standby(peer: &mut Peer<'_>, slots: &SlotSet, stored: &Stored) -> Result<(), Failure> {
     // A follower's user may lack the right to SELECT.
@@ -70,11 +82,7 @@ pub fn check_standby(peer: &mut Peer<'_>, slots: &SlotSet, stored: &Stored) -> R
         check_databases(peer, stored)?;
     }
     check_lengths(peer, stored)?;
-    let (release, pool) = (Release::of(&peer.info()?), peer.section("pool")?);
-    let needed: u64 = stored
-        .contents()
-        .map(|it| it.memory_of(slots, release))
-        .sum();
+    let (needed, pool) = (needed_bytes(peer, slots, stored)?, peer.section("pool")?);
     let room = pool.number("pool_free_bytes") + pool.number("pool_used_bytes");
     if room < needed {
         return fail(format!(
@@ -115,11 +123,7 @@ pub fn lack_of_room(
     const BUFFER_BYTES: u64 = 512 << 10;
     let peer = &mut target.peer;
     let (info, pool) = (peer.info()?, peer.section("pool")?);
-    let release = Release::of(&info);
-    let needed: u64 = stored
-        .contents()
-        .map(|contents| contents.memory_of(&target.slots, release))
-        .sum();
+    let needed = needed_bytes(peer, &target.slots, stored)?;
     let mut rooms = Vec::new();
     if let limit @ 1.. = info.number("maxmemory") {
         // A value is in the query buffer while it is restored, and a backlog for replicas fills up.
