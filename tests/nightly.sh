@@ -70,7 +70,7 @@ part_compressed() {
   local name status=0
   EAGLEDB_COMPRESSED=1 tests/run.sh --again unit || status=1
   # The other test of paging counts the pages that strings of zeros take.
-  for name in differential:: linearizable:: generated_copies:: kill9_commands:: damages:: pool_tools:: \
+  for name in differential:: linearizable:: generated_copies:: kill9_commands:: damages:: pool_tools:: keep_the_law_of_room \
     paging::{a_request,all_types,cold_keys,no_request,random_writes}; do
     EAGLEDB_ARGS='--compression all' tests/run.sh --again one "$name" || status=1
   done

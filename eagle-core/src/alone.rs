@@ -12,6 +12,8 @@ pub(crate) fn alone(name: &str, test: fn()) {
     let output = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", name, "--nocapture"])
         .env(ALONE, "1")
+        // These tests must reach each step of the plain forms.
+        .env_remove("EAGLEDB_COMPRESSED")
         .output()
         .unwrap();
     print!("{}", String::from_utf8_lossy(&output.stdout));

@@ -194,6 +194,8 @@ fn damage_of_one_superblock_loses_no_key() {
 fn salvage_keeps_the_readable_elements_of_large_collections() {
     const LEN: usize = 5000;
     let mut server = Launch::eagledb().start();
+    // The test finds the elements in the pool by their text.
+    call(&mut server.client(), "CONFIG SET compression no").assert_ok();
     let (pool, mut client) = (server.pool_path().unwrap(), server.client());
     // Each entry has a key, the command that writes one element, the command that reads all elements, and the number of reply items per
     // element.

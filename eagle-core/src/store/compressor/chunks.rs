@@ -7,10 +7,11 @@
 //! it takes those of a list from the list's tree, all under one lock.
 
 use super::recode::new_form;
-use super::{Aim, Compressor, LOCK_WAIT_MAX, Refused, Walk};
+use super::{Aim, Compressor, LOCK_WAIT_MAX, Refused, Task, Walk};
 use crate::store::blocks::{Blob, Reader};
 use crate::store::encoding::compressed::Compressed;
 use crate::store::key_slot;
+use crate::store::keyspace::compression::DictionarySet;
 use crate::store::keyspace::{Keyspace, Worker};
 use crate::store::locks::Access;
 use crate::store::types::chunked::{Chunked, Margin, StoredChunk};
@@ -26,6 +27,9 @@ const LOCKED_CHUNKS_MAX: usize = 16;
 /// An attempt to compress a chunk counts as this many looks.
 const ATTEMPT_LOOKS: usize = 32;
 
+/// A visit is given up if its slot stays locked so often in a row. The value may then use any dictionary.
+const REFUSALS_MAX: u32 = 100;
+
 pub(super) struct Visit {
     db: u8,
     key: Vec<u8>,
@@ -34,6 +38,8 @@ pub(super) struct Visit {
     /// The last position at the start of the visit. A value that grows faster than the compressor works must not hold up the walk.
     last: Option<u128>,
     has_compressed: bool,
+    /// How often in a row the slot stayed locked.
+    refusals: u32,
 }
 
 impl Visit {
@@ -44,11 +50,8 @@ impl Visit {
             next: Some(0),
             last: None,
             has_compressed: false,
+            refusals: 0,
         }
-    }
-
-    pub(super) fn is_over(&self) -> bool {
-        self.next.is_none()
     }
 }
 
@@ -60,17 +63,35 @@ fn find(view: &View<'_>, db: u8, key: &[u8]) -> Option<(Blob, Chunked)> {
 }
 
 impl Compressor {
-    /// Goes on with a visit. Returns the number of looks that this has taken, or `None` if the slot is locked.
+    /// Goes on with a visit, and leaves its rest as a task. Returns the number of looks, or `None` if the slot is locked.
     pub(super) fn visit(
+        &mut self,
+        (keyspace, worker): (&Keyspace, &mut Worker),
+        walk: &mut Walk,
+        mut visit: Visit,
+        is_warm: &dyn Fn(u32) -> bool,
+    ) -> Option<usize> {
+        let looks = self.visit_chunks((keyspace, worker), walk, &mut visit, is_warm);
+        visit.refusals = looks.map_or(visit.refusals + 1, |_| 0);
+        if visit.refusals == REFUSALS_MAX {
+            keyspace.compression.note_placed(DictionarySet::ALL);
+            walk.done.has_left_work = true;
+        } else if visit.next.is_some() {
+            walk.tasks.push(Task::Visit(visit));
+        }
+        looks
+    }
+
+    fn visit_chunks(
         &mut self,
         (keyspace, worker): (&Keyspace, &mut Worker),
         walk: &mut Walk,
         visit: &mut Visit,
         is_warm: &dyn Fn(u32) -> bool,
     ) -> Option<usize> {
-        let (guard, slots) = (keyspace.pin(), [key_slot(&visit.key)]);
-        let mut view =
-            keyspace.try_view(worker, &guard, Access::Slots(&slots), 0, LOCK_WAIT_MAX)?;
+        let (locks, guard) =
+            keyspace.lock_and_pin(Access::Slots(&[key_slot(&visit.key)]), Some(LOCK_WAIT_MAX))?;
+        let mut view = keyspace.view_with(locks, worker, &guard, 0, LOCK_WAIT_MAX);
         let reader = view.reader();
         let Some((blob, value)) = find(&view, visit.db, &visit.key) else {
             visit.next = None;
@@ -181,8 +202,9 @@ pub(super) fn expand_ends(
     (db, key): (u8, &[u8]),
     bytes_max: u64,
 ) -> Option<u64> {
-    let (guard, slots) = (keyspace.pin(), [key_slot(key)]);
-    let mut view = keyspace.try_view(worker, &guard, Access::Slots(&slots), 0, LOCK_WAIT_MAX)?;
+    let (locks, guard) =
+        keyspace.lock_and_pin(Access::Slots(&[key_slot(key)]), Some(LOCK_WAIT_MAX))?;
+    let mut view = keyspace.view_with(locks, worker, &guard, 0, LOCK_WAIT_MAX);
     let (_, value) = find(&view, db, key)?;
     let margin = Margin {
         chunks: 0,

@@ -2,7 +2,7 @@
 //! compression saves, and removes unused dictionaries.
 //!
 //! The compressor reads without locks, and locks a slot only to rewrite one value. Like defragmentation, it changes no value that a client
-//! can see, so it sends no notification.
+//! can see, so it sends no notification. It waits for a lock unpinned, so that the long transaction that has the lock can reuse its blocks.
 //!
 //! Removing a dictionary takes two walks. If the first walk finds no value that uses the dictionary, a second walk must confirm that. The
 //! code calls the second walk a *proof*. All slots are locked at the beginning and at the end of a proof. In between, a writer may store a
@@ -18,17 +18,16 @@ use std::time::Duration;
 use super::blocks::{Blob, Reader};
 use super::dash::layout::Record;
 use super::dash::walk;
-use super::entry::{Encoding, TypeCode};
+use super::entry::Encoding;
 use super::keyspace::compression::CompressionCounts;
 use super::keyspace::{Keyspace, Worker};
 use super::locks::Access;
 use super::root::DICTIONARIES;
 use super::types::chunked::Chunked;
-use super::types::zset::dense;
 use super::view::View;
 use super::{DATABASES_MAX, SLOTS};
 use chunks::Visit;
-use recode::{Recoded, may_shrink, recode};
+use recode::{Gain, Recoded, may_shrink, recode};
 
 const LOCK_WAIT_MAX: Duration = Duration::from_millis(2);
 
@@ -81,6 +80,21 @@ pub struct Compressor {
 
 type Users = [u64; DICTIONARIES as usize + 1];
 
+enum Task {
+    Recode(Wanted),
+    Visit(Visit),
+}
+
+/// A value that the walk wants in another form.
+struct Wanted {
+    db: u8,
+    key: Vec<u8>,
+    /// Of its present form.
+    gain: Option<Gain>,
+    /// Its place in [`Refused`].
+    place: (usize, u8),
+}
+
 #[derive(Default)]
 struct Walk {
     aim: Aim,
@@ -92,8 +106,10 @@ struct Walk {
     /// walk compresses its values again without it, so that its number can be reused.
     current: u8,
     leaving: Option<u8>,
-    /// The lists and streams of the last bucket that are still to be visited.
-    visits: Vec<Visit>,
+    /// A writer has kept the last attempt from reading the next bucket without a lock.
+    meets_writer: bool,
+    /// The work on the keys of the last bucket.
+    tasks: Vec<Task>,
     users: Users,
     strings: u64,
     collections: u64,
@@ -129,53 +145,111 @@ impl Compressor {
         keyspace.reap_step(worker, STEP_BYTES as usize / 8);
         let begun = self.walk.take().filter(|walk| walk.aim == aim);
         let mut walk = begun.unwrap_or_else(|| self.begin(keyspace, aim));
+        let bytes_max = walk.done.freed_bytes + walk.done.written_bytes + STEP_BYTES;
+        let mut looks = 0;
+        while looks < STEP_LOOKS && walk.done.freed_bytes + walk.done.written_bytes < bytes_max {
+            let taken = match walk.tasks.pop() {
+                Some(Task::Recode(wanted)) => self.rewrite((keyspace, worker), &mut walk, wanted),
+                Some(Task::Visit(visit)) => {
+                    self.visit((keyspace, worker), &mut walk, visit, is_warm)
+                }
+                None if usize::from(walk.db) == DATABASES_MAX => {
+                    return Some(self.end(keyspace, worker, walk));
+                }
+                None => self.find_tasks(keyspace, &mut walk, STEP_LOOKS - looks, is_warm),
+            };
+            looks += taken.unwrap_or(STEP_LOOKS);
+        }
+        self.walk = Some(walk);
+        None
+    }
+
+    /// Goes through buckets until one has a key that needs a lock, for about `looks_max` looks at most. Returns the number of looks, or
+    /// `None` if a slot stays locked.
+    fn find_tasks(
+        &mut self,
+        keyspace: &Keyspace,
+        walk: &mut Walk,
+        looks_max: usize,
+        is_warm: &dyn Fn(u32) -> bool,
+    ) -> Option<usize> {
+        let lock = match std::mem::take(&mut walk.meets_writer) {
+            true => Some(keyspace.slots().read_within(walk.slot, LOCK_WAIT_MAX)?),
+            false => None,
+        };
         let guard = keyspace.pin();
         let view = View::new(keyspace, None, &guard, keyspace.slots().none(), 0, None);
-        let bytes_max = walk.done.freed_bytes + walk.done.written_bytes + STEP_BYTES;
         let (reader, mut looks) = (view.reader(), 0);
-        while looks < STEP_LOOKS && walk.done.freed_bytes + walk.done.written_bytes < bytes_max {
-            if let Some(mut visit) = walk.visits.pop() {
-                let taken = self.visit((keyspace, worker), &mut walk, &mut visit, is_warm);
-                walk.visits
-                    .extend(Some(visit).filter(|visit| !visit.is_over()));
-                looks += taken.unwrap_or(STEP_LOOKS);
-                continue;
-            }
+        loop {
             let db = walk.db;
-            if usize::from(db) == DATABASES_MAX {
-                return Some(self.end(keyspace, worker, walk));
-            }
-            let Some(records) = walk.next_bucket(&view) else {
-                break;
+            let Some(records) = walk.next_bucket(&view, lock.is_some()) else {
+                walk.meets_writer = true;
+                return Some(looks + 1);
             };
             looks += 1 + records.len();
             for record in records {
-                let mut blob = Blob::read(&reader, record.blob());
+                let blob = Blob::read(&reader, record.blob());
                 if let Some(value) = Chunked::of(&reader, &blob) {
                     if keyspace.may_have_compressed_collections()
                         || keyspace.compression.takes(value.content())
                     {
-                        walk.visits.push(Visit::new(db, blob.key(&reader)));
+                        walk.tasks
+                            .push(Task::Visit(Visit::new(db, blob.key(&reader))));
                     }
-                } else if self.wants(&view, &mut walk, &blob, is_warm) {
-                    match recode(keyspace, worker, (db, blob.key(&reader)), aim, walk.leaving) {
-                        Recoded::To {
-                            new,
-                            freed_bytes,
-                            written_bytes,
-                        } => {
-                            self.count_rewrite(&mut walk, freed_bytes, written_bytes);
-                            blob = new;
-                        }
-                        Recoded::Refused => self.refused.insert(Refused::place_of(&reader, &blob)),
-                        Recoded::NotNow => walk.done.has_left_work = true,
-                    }
+                } else if self.wants(&view, walk, &blob, is_warm) {
+                    walk.tasks.push(Task::Recode(Wanted {
+                        db,
+                        key: blob.key(&reader).to_vec(),
+                        gain: Gain::of(&reader, &blob),
+                        place: Refused::place_of(&reader, &blob),
+                    }));
+                } else {
+                    walk.count_entry(Gain::of(&reader, &blob));
                 }
-                walk.count_entry(&reader, &blob);
+            }
+            if lock.is_some()
+                || looks >= looks_max
+                || !walk.tasks.is_empty()
+                || usize::from(walk.db) == DATABASES_MAX
+            {
+                return Some(looks);
             }
         }
-        self.walk = Some(walk);
-        None
+    }
+
+    /// Returns the number of looks, or `None` if the step should end.
+    fn rewrite(
+        &mut self,
+        (keyspace, worker): (&Keyspace, &mut Worker),
+        walk: &mut Walk,
+        wanted: Wanted,
+    ) -> Option<usize> {
+        let (gain, looks) = match recode(
+            keyspace,
+            worker,
+            (wanted.db, &wanted.key),
+            walk.aim,
+            walk.leaving,
+        ) {
+            Recoded::To {
+                gain,
+                freed_bytes,
+                written_bytes,
+            } => {
+                self.count_rewrite(walk, freed_bytes, written_bytes);
+                (gain, Some(0))
+            }
+            Recoded::Refused => {
+                self.refused.insert(wanted.place);
+                (wanted.gain, Some(0))
+            }
+            Recoded::NotNow => {
+                walk.done.has_left_work = true;
+                (wanted.gain, None)
+            }
+        };
+        walk.count_entry(gain);
+        looks
     }
 
     fn count_rewrite(&mut self, walk: &mut Walk, freed_bytes: u64, written_bytes: u64) {
@@ -241,10 +315,10 @@ impl Compressor {
             let older = numbers.into_iter().filter(|number| *number != current);
             walk.leaving = older.min_by_key(|number| users[usize::from(*number)]);
         }
-        if !unused(keyspace, &reader, aim, &users).is_empty()
-            && !keyspace.has_strings_aside(&reader)
-            && let Some(_locks) = keyspace.try_lock(Access::All, 10 * LOCK_WAIT_MAX)
-        {
+        let has_unused = !unused(keyspace, &reader, aim, &users).is_empty()
+            && !keyspace.has_strings_aside(&reader);
+        drop(guard);
+        if has_unused && let Some(_locks) = keyspace.try_lock(Access::All, 10 * LOCK_WAIT_MAX) {
             keyspace.compression.missed.store(0, Relaxed);
             keyspace.compression.is_proving.store(true, Relaxed);
             walk.is_proof = true;
@@ -303,7 +377,7 @@ impl Compressor {
 impl Walk {
     /// Returns the records of the next hash table bucket in the walk. Returns `None` if a writer is changing the slot that the bucket
     /// belongs to.
-    fn next_bucket<'a>(&mut self, view: &View<'a>) -> Option<Vec<Record>> {
+    fn next_bucket<'a>(&mut self, view: &View<'a>, is_locked: bool) -> Option<Vec<Record>> {
         let keyspace = view.keyspace();
         if keyspace.array(&view.reader(), self.db).is_none()
             || !self.is_proof && keyspace.len(self.db) == 0
@@ -318,11 +392,10 @@ impl Walk {
             });
             (records, next)
         };
-        let found = view.read_if_open(self.slot, scan).or_else(|| {
-            let _lock = keyspace.slots().read_within(self.slot, LOCK_WAIT_MAX)?;
-            Some(scan(&view.reader()))
-        });
-        let (records, next) = found?;
+        let (records, next) = match is_locked {
+            true => scan(&view.reader()),
+            false => view.read_if_open(self.slot, scan)?,
+        };
         self.position = next.unwrap_or(0);
         if next.is_none() {
             self.slot = (self.slot + 1) % SLOTS as u16;
@@ -341,21 +414,11 @@ impl Walk {
         }
     }
 
-    fn count_entry(&mut self, reader: &Reader<'_>, blob: &Blob) {
-        match blob.compressed(reader) {
-            Some(value) => self.count(
-                value.number(),
-                value.len().saturating_sub(value.0.len() as u64),
-            ),
-            None if blob.is_dense() => self.count(
-                0,
-                dense::large_bytes(reader, blob).saturating_sub(blob.len()),
-            ),
-            None => return,
-        }
-        match blob.code() {
-            TypeCode::String => self.strings += 1,
-            _ => self.collections += 1,
+    fn count_entry(&mut self, gain: Option<Gain>) {
+        if let Some(gain) = gain {
+            self.count(gain.dictionary, gain.saved_bytes);
+            self.strings += u64::from(gain.is_string);
+            self.collections += u64::from(!gain.is_string);
         }
     }
 
@@ -367,8 +430,8 @@ impl Walk {
     /// Removes the dictionaries that no value uses, at the end of the walk that has confirmed this (the proof). If they cannot be removed
     /// now, a later proof tries again.
     fn remove_unused(&self, keyspace: &Keyspace, worker: &mut Worker) -> Option<()> {
-        let guard = keyspace.pin();
-        let mut view = keyspace.try_view(worker, &guard, Access::All, 0, 10 * LOCK_WAIT_MAX)?;
+        let (locks, guard) = keyspace.lock_and_pin(Access::All, Some(10 * LOCK_WAIT_MAX))?;
+        let mut view = keyspace.view_with(locks, worker, &guard, 0, LOCK_WAIT_MAX);
         let (reader, missed) = (view.reader(), keyspace.compression.missed.load(Relaxed));
         if keyspace.has_strings_aside(&reader) {
             return None;

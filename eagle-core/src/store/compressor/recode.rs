@@ -21,10 +21,35 @@ use crate::store::view::View;
 /// uses the form and size of an entry to decide whether to copy it in pieces, and a rewrite changes them.
 const BESIDE_SNAPSHOT_BYTES_MAX: usize = 15 << 10;
 
+/// The form that compression has given to a value.
+#[derive(Clone, Copy)]
+pub(super) struct Gain {
+    pub(super) dictionary: u8,
+    pub(super) saved_bytes: u64,
+    pub(super) is_string: bool,
+}
+
+impl Gain {
+    /// Returns `None` for a plain value.
+    pub(super) fn of(reader: &Reader<'_>, blob: &Blob) -> Option<Gain> {
+        let dictionary = blob.dictionary(reader)?;
+        let saved_bytes = match blob.compressed(reader) {
+            Some(value) => value.len().saturating_sub(value.0.len() as u64),
+            None => dense::large_bytes(reader, blob).saturating_sub(blob.len()),
+        };
+        let is_string = blob.code() == TypeCode::String;
+        Some(Gain {
+            dictionary,
+            saved_bytes,
+            is_string,
+        })
+    }
+}
+
 pub(super) enum Recoded {
     /// The bytes include those of a hash's table.
     To {
-        new: Blob,
+        gain: Option<Gain>,
         freed_bytes: u64,
         written_bytes: u64,
     },
@@ -89,12 +114,12 @@ pub(super) fn recode(
     aim: Aim,
     leaving: Option<u8>,
 ) -> Recoded {
-    let (guard, slot) = (keyspace.pin(), key_slot(key));
-    let Some(mut view) =
-        keyspace.try_view(worker, &guard, Access::Slots(&[slot]), 0, LOCK_WAIT_MAX)
+    let slot = key_slot(key);
+    let Some((locks, guard)) = keyspace.lock_and_pin(Access::Slots(&[slot]), Some(LOCK_WAIT_MAX))
     else {
         return Recoded::NotNow;
     };
+    let mut view = keyspace.view_with(locks, worker, &guard, 0, LOCK_WAIT_MAX);
     let reader = view.reader();
     let Some(here) = view.lookup(&reader, db, slot, key) else {
         return Recoded::Refused;
@@ -146,7 +171,7 @@ pub(super) fn recode(
     view.commit();
     let bytes = |blob: &Blob| blob.len() + if blob.is_apart() { table_bytes } else { 0 };
     written.map_or(Recoded::NotNow, |new| Recoded::To {
-        new,
+        gain: Gain::of(&reader, &new),
         freed_bytes: bytes(&blob),
         written_bytes: bytes(&new),
     })
@@ -171,7 +196,7 @@ fn recode_sorted_set(mut view: View<'_>, here: &FoundEntry, aim: Aim) -> Recoded
         let large_bytes = dense::large_bytes(&reader, if new.is_dense() { &new } else { &blob });
         let bytes = |blob: &Blob| blob.len() + if blob.is_apart() { large_bytes } else { 0 };
         Recoded::To {
-            new,
+            gain: Gain::of(&reader, &new),
             freed_bytes: bytes(&blob),
             written_bytes: bytes(&new),
         }

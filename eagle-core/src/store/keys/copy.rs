@@ -108,7 +108,7 @@ impl Change<'_, '_> {
         compression.note_placed(match Chunked::of(&reader, blob) {
             Some(value) => value
                 .dictionaries(&reader, CHUNKS_MAX)
-                .unwrap_or(DictionarySet(u16::MAX)),
+                .unwrap_or(DictionarySet::ALL),
             None => blob.dictionary(&reader).into_iter().collect(),
         });
     }

@@ -75,6 +75,10 @@ type Reads = HashMap<(u8, Vec<u8>), u32>;
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::store) struct DictionarySet(pub(in crate::store) u16);
 
+impl DictionarySet {
+    pub(in crate::store) const ALL: DictionarySet = DictionarySet(u16::MAX);
+}
+
 impl FromIterator<u8> for DictionarySet {
     fn from_iter<I: IntoIterator<Item = u8>>(numbers: I) -> DictionarySet {
         DictionarySet(

@@ -8,6 +8,7 @@ use crate::store::key_slot;
 use crate::store::locks::several::RightOfWay;
 use crate::store::locks::turn::Turn;
 use crate::store::locks::{Access, Locks};
+use crate::sync::Guard;
 
 impl Worker {
     /// Allows eviction and expiry (the *duties*) on this worker to claim the slots that they have to wait for. Later requests for a claimed
@@ -96,6 +97,19 @@ impl Keyspace {
             Some(duty) => self.slots.lock_for_duty(duty, slot),
             None => self.try_lock(Access::Slots(&[slot]), wait_max),
         }
+    }
+
+    /// Locks slots, and then pins the thread. A thread that waited pinned would keep the long transaction that has the lock from reusing its blocks.
+    pub(in crate::store) fn lock_and_pin(
+        &self,
+        access: Access<'_>,
+        wait_max: Option<Duration>,
+    ) -> Option<(Locks<'_>, Guard)> {
+        let locks = match wait_max {
+            None => self.slots().lock(access),
+            Some(wait_max) => self.slots().lock_within(access, wait_max)?,
+        };
+        Some((locks, self.pin()))
     }
 
     /// Returns true if any request or background job is waiting in the queue for slot locks.

@@ -48,10 +48,9 @@ use super::definitions::IndexDefinition;
 use super::entry::KeyInfo;
 use super::keyspace::Keyspace;
 use super::keyspace::snapshots::{Part, SlotAtCut, SnapshotRun, TakeKeys};
-use super::locks::{Access, Locks};
+use super::locks::Access;
 use super::view::View;
 use super::{DATABASES_MAX, SLOTS};
-use crate::sync::Guard;
 
 /// Receives the keys of a snapshot.
 pub trait SnapshotSink: TakeKeys {
@@ -140,19 +139,6 @@ impl Keyspace {
         wait_max: Duration,
     ) -> Option<Snapshot<'_>> {
         self.cut(None, sink, Some(wait_max))
-    }
-
-    /// The pin comes second. A thread that waited pinned would keep the long transaction that has the lock from reusing its blocks.
-    fn lock_and_pin(
-        &self,
-        access: Access<'_>,
-        wait_max: Option<Duration>,
-    ) -> Option<(Locks<'_>, Guard)> {
-        let locks = match wait_max {
-            None => self.slots().lock(access),
-            Some(wait_max) => self.slots().lock_within(access, wait_max)?,
-        };
-        Some((locks, self.pin()))
     }
 
     fn cut(
