@@ -177,11 +177,14 @@ impl ClusterState {
             self.replication.offset = 0;
             self.notify_lossless(LosslessEvent::TakesOtherData);
         }
+        // A successor may not have told its shard yet. Under another shard ID, this node would not find the record of lossless failover.
+        let keeps_shard = succeeds && shard_id.is_none() && self.is_lossless();
+        let shard = self.shard_of(if keeps_shard { self.myself } else { primary });
         self.attach_replica(self.myself, primary);
         self.election.abandon();
         self.begin_joining(has_my_data);
         self.end_manual();
-        self.me_mut().shard_id = Some(self.shard_of(primary));
+        self.me_mut().shard_id = Some(shard);
         self.follow(primary, has_my_data);
         self.slots_changed();
         self.save(true);

@@ -152,6 +152,10 @@ fn rare_outages_end_with_the_best_copy_too() {
         22_564_311_331,
         // With this seed, a node crashes after its election, and before it has taken a new replication ID.
         24_206_378_427,
+        // With this seed, the replicas of a primary that compares its data leave it before it hears of their election.
+        27_948_798_198,
+        // With this seed, a replica that has lost data follows a successor whose shard it does not know, and is elected.
+        22_059_960_532,
     ] {
         outages::run(seed, &mut outages::Counts::new()).unwrap_or_else(|trace| panic!("{trace}"));
     }

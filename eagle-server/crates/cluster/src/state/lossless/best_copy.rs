@@ -51,7 +51,7 @@ pub(super) struct Comparison {
     began_tick: u64,
     /// The nodes that were marked as failed when the comparison began.
     failed: BTreeSet<NodeId>,
-    /// The replicas of this node when the comparison began, except those that were marked as failed.
+    /// The replicas of this node when the comparison began.
     replicas: BTreeSet<NodeId>,
     /// The replica that this primary last asked to take over.
     heir: Option<NodeKey>,
@@ -89,7 +89,7 @@ impl ClusterState {
         let (replicas, began_tick) = (self.replica_ids(), self.ticks);
         let comparison = &mut self.lossless.comparison;
         comparison.answers.retain(|_, it| it.is_unreadable());
-        comparison.replicas = &BTreeSet::from_iter(replicas) - &failed;
+        comparison.replicas = BTreeSet::from_iter(replicas);
         (comparison.lost_at, comparison.failed) = (Some(lost_at), failed);
         (comparison.began_tick, comparison.heir) = (began_tick, None);
         self.pending.health = true;
@@ -136,7 +136,8 @@ impl ClusterState {
     }
 
     /// Returns the other nodes that may have a copy of the shard's data. These are this primary's replicas, and the nodes that may have
-    /// been in its shard when it was promoted and do not replicate from it yet.
+    /// been in its shard when it was promoted and do not replicate from it yet. So are replicas that have left it during a comparison,
+    /// as long as it does not know where they serve: one of them may have been elected.
     fn other_copies(&self) -> impl Iterator<Item = NodeKey> {
         // Count a node whose shard is unknown too. After a restart that applies to all other nodes, because `nodes.conf` does not record
         // their shards.
@@ -147,9 +148,16 @@ impl ClusterState {
                 && node.shard_id.is_none_or(|id| id == self.my_shard())
                 && !self.node(node.primary.unwrap_or(**key)).serves_slots()
         };
-        let is_promoted = self.lossless.comparison.promoted_at.is_some();
-        let others = (is_promoted && self.me().serves_slots()).then(|| self.nodes.iter());
+        let comparison = &self.lossless.comparison;
+        let (is_promoted, compares) = (
+            comparison.promoted_at.is_some(),
+            comparison.lost_at.is_some(),
+        );
+        let others =
+            ((is_promoted || compares) && self.me().serves_slots()).then(|| self.nodes.iter());
         let others = others.into_iter().flatten().filter(is_left_behind);
+        let others =
+            others.filter(move |(_, node)| is_promoted || comparison.replicas.contains(&node.id));
         (self.me().replicas.iter().copied()).chain(others.map(|(key, _)| *key))
     }
 
@@ -239,8 +247,8 @@ impl ClusterState {
     ) -> Option<Report> {
         let comparison = &self.lossless.comparison;
         let own = comparison.lost_at.clone()?;
-        let fork = (comparison.promoted_at)
-            .filter(|fork| !comparison.replicas.contains(id) && own.written > *fork);
+        let was_working = comparison.replicas.contains(id) && !comparison.failed.contains(id);
+        let fork = (comparison.promoted_at).filter(|fork| !was_working && own.written > *fork);
         let offset = offset.min(fork.unwrap_or(offset));
         let mut position = Position::UNKNOWN;
         if let (1.., Some((last, _))) = (offset, own.clone().until(offset).terms.last()) {
