@@ -2,7 +2,7 @@
 
 use crate::node::Node;
 use crate::repl::{Phase, Replica};
-use eagle_base::clock::unix_ms;
+use eagle_base::clock::steady_s;
 use eagle_metrics::export::{Exposition, MetricKind};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub(super) fn replication(page: &mut Exposition, node: &Node) {
             MetricKind::Gauge,
             "eagledb_primary_silent_seconds",
             "Time since the primary was heard last.",
-            link.silent_s(unix_ms() / 1000) as f64,
+            link.silent_s(steady_s()) as f64,
         );
     }
     let replicas = node.replicas.all();

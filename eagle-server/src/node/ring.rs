@@ -1,7 +1,8 @@
 //! Decides whether the node has a replication backlog and how large it is, and makes room for it in a full pool. Identifiers call the
 //! backlog the *ring*.
 
-use super::{Node, unix_ms};
+use super::Node;
+use eagle_base::clock::steady_s;
 use eagle_base::config::topic::PoolLog;
 use eagle_base::config::{Config, EvictionPolicy};
 use eagle_core::pmem::ring::KEPT_BYTES_MAX;
@@ -68,8 +69,8 @@ impl Node {
                 // Keep the backlog for `repl-backlog-ttl` after the last replica has disconnected, even across a restart. That replica may
                 // come back and continue from the backlog.
                 let ttl_s = config.replication.repl_backlog_ttl;
-                let is_kept = self.keyspace.ring_is_on()
-                    && self.replicas.want_backlog(ttl_s, unix_ms() / 1000);
+                let is_kept =
+                    self.keyspace.ring_is_on() && self.replicas.want_backlog(ttl_s, steady_s());
                 self.replicas.follow() || is_kept
             }
         }

@@ -17,7 +17,7 @@ use super::replicas::{Membership, Replica};
 use super::transfer::{End, Transfer};
 use super::unsent::Unsent;
 use bytes::{Buf, BytesMut};
-use eagle_base::clock::unix_ms;
+use eagle_base::clock::steady_s;
 use eagle_core::store::RingReader;
 use eagle_tls::Records;
 use parking_lot::MutexGuard;
@@ -71,7 +71,7 @@ impl Feed {
             Start::Partial { answer, reader } => {
                 feed.out.extend_from_slice(answer.as_bytes());
                 feed.unsent().open(reader);
-                feed.membership.set_online(unix_ms() / 1000);
+                feed.membership.set_online(steady_s());
             }
         }
         feed
@@ -100,7 +100,7 @@ impl Feed {
     pub fn advance(&mut self, count: usize) {
         self.out.advance(count);
         let more_wait = !self.out.is_empty();
-        self.replica().note_taken(unix_ms() / 1000, more_wait);
+        self.replica().note_taken(steady_s(), more_wait);
     }
 
     /// Prepares more bytes, if there are any; otherwise the task will be woken when there are. Returns the number of
@@ -170,7 +170,7 @@ impl Feed {
         };
         transfer.take(&mut self.out, OUT_BYTES);
         if !self.out.is_empty() {
-            self.replica().note_waiting(unix_ms() / 1000);
+            self.replica().note_waiting(steady_s());
         }
         // The snapshot is complete once the socket has taken all of it.
         let Some(end) = transfer.ended().filter(|_| self.out.is_empty()) else {
@@ -189,7 +189,7 @@ impl Feed {
         }
         self.awaits_ack = end == End::Marked;
         self.transfer = None;
-        self.membership.set_online(unix_ms() / 1000);
+        self.membership.set_online(steady_s());
         tracing::info!("Synchronization with replica {} succeeded", replica.name());
         Ok(())
     }
@@ -202,6 +202,12 @@ impl Feed {
             false => 0,
         };
         self.unsent().bytes() + prepared
+    }
+
+    /// The offset up to which the socket has taken the stream.
+    pub(crate) fn sent_offset(&self) -> u64 {
+        let waiting = self.waiting_bytes();
+        self.unsent().head().saturating_sub(waiting)
     }
 
     /// Whether data waits, so that the output limit must be checked often.

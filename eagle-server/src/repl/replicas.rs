@@ -413,7 +413,7 @@ impl Drop for Membership {
         replica.unsent.lock().close();
         replica.client.is_replica.store(false, RELAXED);
         if !replica.offer.snapshot_only {
-            let now_s = eagle_base::clock::unix_ms() / 1000;
+            let now_s = eagle_base::clock::steady_s();
             self.replicas.left_at_s.store(now_s, RELAXED);
             self.replicas.followers.fetch_sub(1, Ordering::AcqRel);
         }
@@ -464,7 +464,7 @@ mod tests {
 
     #[test]
     fn the_stream_is_kept_for_a_while_after_the_last_one_has_left() {
-        let now_s = eagle_base::clock::unix_ms() / 1000;
+        let now_s = eagle_base::clock::steady_s();
         let replicas = Arc::new(Replicas::new(1000));
         assert!(replicas.want_backlog(60, 1060) && !replicas.want_backlog(60, 1061));
         let one = join(&replicas, 1, ReplicaOffer::default());

@@ -4,6 +4,7 @@ use crate::command;
 use crate::node::Node;
 use crate::repl::{HandoverPhase, LinkPhase, Recast};
 use crate::session::{PauseMode, PausedBy};
+use eagle_base::clock::steady_ms;
 use eagle_base::clock::unix_ms;
 use eagle_base::config::special::PrimaryAddress;
 use eagle_cluster as cluster;
@@ -91,7 +92,7 @@ impl cluster::Listener for ClientsOf {
                 true => node.keyspace.ring_head(),
                 false => 0,
             },
-            data_age_ms: link.and_then(|link| link.data_age_ms(unix_ms())),
+            data_age_ms: link.and_then(|link| link.data_age_ms(steady_ms())),
             is_still,
         }
     }

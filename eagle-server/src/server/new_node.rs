@@ -5,6 +5,7 @@ use crate::command::bulk;
 use crate::node::{Node, random_hex_id};
 use crate::repl::{History, Replicas};
 use eagle_acl::Acl;
+use eagle_base::clock::steady_s;
 use eagle_base::clock::unix_ms;
 use eagle_base::config::Live;
 use eagle_cluster::Cluster;
@@ -74,7 +75,7 @@ impl Node {
             history,
             following: Default::default(),
             failover: Default::default(),
-            replicas: Arc::new(Replicas::new(unix_ms() / 1000)),
+            replicas: Arc::new(Replicas::new(steady_s())),
             syncs: Default::default(),
             started_at_ms: unix_ms(),
             started,

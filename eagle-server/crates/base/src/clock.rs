@@ -2,14 +2,44 @@
 
 use eagle_core::sync::waiting::waited_ns;
 use rustix::time::{ClockId, clock_gettime};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Unix time in milliseconds.
+/// The sum of all [steps for tests](step_wall_clock).
+static STEPPED_MS: AtomicI64 = AtomicI64::new(0);
+
+/// Unix time in milliseconds. This *wall clock* can be set at any time, so use [`steady_ms`] to measure durations.
 pub fn unix_ms() -> u64 {
     let now = clock_gettime(ClockId::Realtime);
     // The machine's clock may be wrong, but not before 1970.
-    u64::try_from(now.tv_sec).unwrap_or(0) * 1000 + now.tv_nsec as u64 / 1_000_000
+    let now_ms = u64::try_from(now.tv_sec).unwrap_or(0) * 1000 + now.tv_nsec as u64 / 1_000_000;
+    now_ms.saturating_add_signed(STEPPED_MS.load(Ordering::Relaxed))
+}
+
+/// Milliseconds of a clock that never jumps, and that also counts while the machine is suspended. It shows Unix time until somebody sets
+/// the wall clock.
+pub fn steady_ms() -> u64 {
+    static BOOT_NS: LazyLock<u64> = LazyLock::new(|| {
+        nanoseconds(ClockId::Realtime).wrapping_sub(nanoseconds(ClockId::Boottime))
+    });
+    BOOT_NS.wrapping_add(nanoseconds(ClockId::Boottime)) / 1_000_000
+}
+
+/// The same in seconds.
+pub fn steady_s() -> u64 {
+    steady_ms() / 1000
+}
+
+fn nanoseconds(clock: ClockId) -> u64 {
+    let now = clock_gettime(clock);
+    u64::try_from(now.tv_sec).unwrap_or(0) * 1_000_000_000 + now.tv_nsec as u64
+}
+
+/// For tests: moves the wall clock of this process.
+pub fn step_wall_clock(step_ms: i64) {
+    steady_ms();
+    STEPPED_MS.fetch_add(step_ms, Ordering::Relaxed);
 }
 
 /// The time until the clock shows a later millisecond than `deadline_ms`, as in Redis. Deadlines are counted from a
@@ -20,6 +50,7 @@ pub fn until_after(deadline_ms: u64) -> Duration {
         u64::try_from(now.tv_sec).unwrap_or(0),
         u32::try_from(now.tv_nsec).unwrap_or(0),
     );
+    let deadline_ms = deadline_ms.saturating_sub_signed(STEPPED_MS.load(Ordering::Relaxed));
     Duration::from_millis(deadline_ms.saturating_add(1)).saturating_sub(now)
 }
 

@@ -185,7 +185,7 @@ impl ConfigStore {
     /// Updates `heard_ms`. If the attribute is due for an update, returns a function that writes it; the function may
     /// block on the disk.
     pub fn note_heard(&mut self, heard_ms: u64) -> Option<impl FnOnce() + Send + 'static> {
-        if heard_ms < self.heard_ms + HEARD_STEP_MS {
+        if heard_ms == 0 || heard_ms.abs_diff(self.heard_ms) < HEARD_STEP_MS {
             return None;
         }
         self.heard_ms = heard_ms;

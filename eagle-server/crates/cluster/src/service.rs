@@ -12,7 +12,7 @@
 use super::bus::send_queue::SendQueue;
 use super::bus::shell::{self, Links};
 use super::config_store::ConfigStore;
-use super::lossless::{self, Gate, Rules};
+use super::lossless::{Gate, Rules};
 use super::moves::Jobs;
 use super::state::{ClusterState, Effect, LinkId, LogLevel, ReplicationView};
 use super::{
@@ -21,7 +21,7 @@ use super::{
 };
 use arc_swap::Guard;
 use bytes::Bytes;
-use eagle_base::clock::unix_ms;
+use eagle_base::clock::{steady_ms, unix_ms};
 use eagle_base::process::threads::offload;
 use eagle_base::shared::Shared;
 use eagle_core::sync::waiting;
@@ -107,8 +107,6 @@ pub trait Listener: Send + Sync {
 struct Inner {
     state: ClusterState,
     store: ConfigStore,
-    /// The latest time passed to the state machine. Its time never goes backwards, though the clock may.
-    latest_ms: u64,
 }
 
 impl Cluster {
@@ -123,11 +121,7 @@ impl Cluster {
         cleaner.hide(topology.load().hidden());
         let cluster = Arc::new(Cluster {
             topology,
-            inner: Mutex::new(Inner {
-                state,
-                store,
-                latest_ms: 0,
-            }),
+            inner: Mutex::new(Inner { state, store }),
             changes: AtomicU64::new(0),
             links: Links::default(),
             cleaner,
@@ -154,7 +148,7 @@ impl Cluster {
         &self.topology
     }
 
-    /// Changes the state by `change`, which gets the present time; then carries out the effects and tells clients.
+    /// Changes the state by `change`, which gets the present time of [`steady_ms`]; then carries out the effects and tells clients.
     /// The caller must not hold the pub/sub lock.
     pub fn act<R>(self: &Arc<Self>, change: impl FnOnce(&mut ClusterState, u64) -> R) -> R {
         let result = self.act_quietly(change);
@@ -195,19 +189,16 @@ impl Cluster {
     fn act_quietly<R>(self: &Arc<Self>, change: impl FnOnce(&mut ClusterState, u64) -> R) -> R {
         let mut inner = waiting::lock(&self.inner);
         self.changes.fetch_add(1, Ordering::SeqCst);
-        let Inner {
-            state,
-            store,
-            latest_ms,
-        } = &mut *inner;
-        *latest_ms = unix_ms().max(*latest_ms);
+        let Inner { state, store } = &mut *inner;
+        let now_ms = steady_ms();
+        state.set_wall_offset(unix_ms().wrapping_sub(now_ms) as i64);
         if let Some(listener) = self.listener.get() {
             state.set_linked(listener.is_linked());
             // If `change` promotes this replica to primary, the replication offset must be up to date.
             state.set_replication(listener.replication());
         }
-        state.set_progress(self.gate.progress(lossless::clock_ms()));
-        let result = change(state, *latest_ms);
+        state.set_progress(self.gate.progress(now_ms));
+        let result = change(state, now_ms);
         if state.wants_report() {
             state.set_report(self.gate.report());
         }
@@ -232,6 +223,8 @@ impl Cluster {
         }
         self.gate.settle(&role);
         self.gate.set_may_lack_writes(state.may_lack_writes());
+        let doubt_ms = state.doubts_from_ms();
+        self.gate.set_doubt(doubt_ms, state.wall_time(doubt_ms));
         drop(inner);
         SendQueue::wake_all(filled, &self.runtime);
         result
@@ -255,7 +248,7 @@ impl Cluster {
     /// Saves the last time that a majority of voters has heard from this node.
     pub(super) fn note_heard(&self) {
         let mut inner = self.inner.lock();
-        let heard_ms = inner.state.coarse_heard_ms();
+        let heard_ms = inner.state.wall_time(inner.state.coarse_heard_ms());
         if let Some(write) = inner.store.note_heard(heard_ms) {
             drop(offload(write));
         }

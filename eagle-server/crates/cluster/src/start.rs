@@ -7,7 +7,7 @@ use super::config_store::ConfigStore;
 use super::lossless::Rules;
 use super::state::{ClusterState, Config as StateConfig, PreferredEndpoint, Profile, forming};
 use super::{Cluster, Ports, SLOT_COUNT, SlotCleaner, SlotSet, TopologySource, self_test};
-use eagle_base::clock::unix_ms;
+use eagle_base::clock::steady_ms;
 use eagle_base::config::{Config, Differences, EndpointType, Settings};
 use eagle_base::process::socket;
 use eagle_core::store::Keyspace;
@@ -45,7 +45,7 @@ pub fn start(config: &Config, keyspace: &Arc<Keyspace>) -> Result<Running, Strin
         state_config(config, port),
         saved.as_ref(),
         rand::random(),
-        unix_ms(),
+        steady_ms(),
     );
     state.resume(store.heard_ms());
     state

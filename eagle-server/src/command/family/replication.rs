@@ -19,6 +19,7 @@ use crate::command::service::sentinel;
 use crate::repl::ancestry::CAPABILITY;
 use crate::repl::{Feed, Handover, HandoverPhase, Member, Phase, Start, Transfer};
 use crate::session::ADDRESS_BYTES_MAX;
+use eagle_base::clock::{steady_ms, steady_s};
 use eagle_base::config::special::PrimaryAddress;
 use eagle_base::config::topic::PoolLog;
 use eagle_core::store::Access;
@@ -182,7 +183,7 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
     let member = Member {
         replica: feed.replica().clone(),
         transfer,
-        since_ms: cx.now_ms,
+        since_ms: steady_ms(),
     };
     if let Some(purpose) = backup::purpose(cx.node, &member) {
         backup::start(&cx.thread.node, member, purpose);
@@ -450,7 +451,7 @@ fn acknowledge(cx: &mut Context<'_>, value: &[u8], rest: &[&[u8]]) {
         {
             *replica.setup.lock() = crate::repl::setup::Setup::parse(text);
         }
-        replica.acknowledge(position, cx.now_ms / 1000);
+        replica.acknowledge(position, steady_s());
         if cx.session.replica_term.is_some() {
             cx.thread.lossless.acknowledge(info.id, position);
         }

@@ -74,6 +74,9 @@ pub(super) fn admit_here(
 ) -> Result<(), Stop> {
     let passed = match pass_gates_here(batch, session, request) {
         Ok(()) if batch.thread.lossless.is_on() => lossless::admit(batch, session, request),
+        Ok(()) if batch.thread.lossless.is_in_doubt(batch.now_ms) => {
+            lossless::wait_after_pause(session, request)
+        }
         Ok(()) => return Ok(()),
         Err(stop) => Err(stop),
     };

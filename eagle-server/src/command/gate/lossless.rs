@@ -41,6 +41,15 @@ pub(super) fn admit(
     Ok(())
 }
 
+/// Without lossless failover: lets a request wait at a primary that may have been replaced while it was paused.
+#[cold]
+pub(super) fn wait_after_pause(session: &Session, request: &Request<'_>) -> Result<(), Stop> {
+    match session.origin().may_wait() && shows_data(session, request) {
+        true => Err(Stop::Wait(routing::WAIT)),
+        false => Ok(()),
+    }
+}
+
 /// Whether the reply depends on the data. Other commands are answered whatever the shard's state, such as INFO.
 fn shows_data(session: &Session, request: &Request<'_>) -> bool {
     let is_queued = session.in_multi() && !request.is(Traits::NEVER_QUEUED);

@@ -6,6 +6,7 @@ use crate::command::{self, Lookup, health, key_names};
 use crate::exposition::{busiest_slots, replication};
 use crate::node::Node;
 use crate::repl::Phase;
+use eagle_base::clock::steady_s;
 use eagle_base::clock::unix_ms;
 use eagle_core::store::DATABASES_MAX;
 use eagle_metrics::advice::advice;
@@ -100,7 +101,7 @@ fn replicas(node: &Node) -> Value {
             "name": name,
             "online": replica.phase() == Phase::Online,
             "lag": written.saturating_sub(replica.acked()),
-            "silent_s": replica.lag_s(unix_ms() / 1000),
+            "silent_s": replica.lag_s(steady_s()),
         })
     });
     described.collect()

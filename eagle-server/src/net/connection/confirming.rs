@@ -2,7 +2,8 @@
 
 use crate::net::connection::state::Connection;
 use bytes::Bytes;
-use eagle_cluster::lossless::{Confirmation, clock_ms};
+use eagle_base::clock::steady_ms;
+use eagle_cluster::lossless::Confirmation;
 
 impl Connection {
     /// Moves the replies that were built to the queue.
@@ -32,7 +33,7 @@ impl Connection {
             return;
         };
         let (gate, position) = (&self.thread.lossless, self.thread.node.keyspace.ring_head());
-        if gate.confirm(ticket, position, clock_ms) == Confirmation::Given {
+        if gate.confirm(ticket, position, steady_ms) == Confirmation::Given {
             return;
         }
         let (gate, client) = (gate.clone(), self.session.info.clone());

@@ -4,7 +4,7 @@ use crate::command::table;
 use crate::net::connection::state::{Connection, Progress, poll_read};
 use crate::repl::Feed;
 use crate::session::Alert;
-use eagle_base::clock::unix_ms;
+use eagle_base::clock::{steady_ms, steady_s};
 use socket2::SockRef;
 use std::future::{Future, poll_fn};
 use std::os::fd::AsFd;
@@ -70,8 +70,9 @@ impl Connection {
                 pause = pause.min(ATTENDANCE);
                 if attended.elapsed() >= ATTENDANCE {
                     attended = Instant::now();
-                    let now_ms = eagle_cluster::lossless::clock_ms();
+                    let now_ms = steady_ms();
                     self.thread.lossless.attend(info.id, now_ms);
+                    self.thread.lossless.note_sent(info.id, feed.sent_offset());
                 }
             }
             timer.as_mut().reset(tokio::time::Instant::now() + pause);
@@ -111,7 +112,7 @@ impl Connection {
                 }
                 Event::Read(count) => {
                     self.count_read(count);
-                    feed.replica().note_heard(unix_ms() / 1000);
+                    feed.replica().note_heard(steady_s());
                 }
                 Event::Time => {}
                 Event::Ended => break,

@@ -10,7 +10,8 @@ use crate::net::workers::reactor::READ_BYTES;
 use crate::node::Thread;
 use crate::session::ClientInfo;
 use bytes::BytesMut;
-use eagle_cluster::lossless::{Confirmation, clock_ms};
+use eagle_base::clock::steady_ms;
+use eagle_cluster::lossless::Confirmation;
 use eagle_core::resp::{Protocol, Writer};
 use eagle_tls::Records;
 use socket2::Socket;
@@ -143,7 +144,8 @@ impl Idle {
         }
         let (ticket, durable) = (self.session.ticket.get(), &thread.node.append_log.durable);
         let position = self.held_for - u64::from(ticket.is_some());
-        let confirmation = ticket.map(|ticket| thread.lossless.confirm(ticket, position, clock_ms));
+        let confirmation =
+            ticket.map(|ticket| thread.lossless.confirm(ticket, position, steady_ms));
         if confirmation == Some(Confirmation::Void) {
             self.out.clear();
             self.session.info.kill();

@@ -5,7 +5,8 @@
 
 use crate::command::Batch;
 use crate::net::connection::state::Connection;
-use eagle_cluster::lossless::{Confirmation, clock_ms};
+use eagle_base::clock::steady_ms;
+use eagle_cluster::lossless::Confirmation;
 use eagle_core::store::LentString;
 use socket2::Socket;
 use std::io::IoSlice;
@@ -39,7 +40,8 @@ impl Connection {
     /// Returns true if a new reply need not wait for an earlier reply, for the disk, or for the synchronous replicas.
     fn may_send_now(&self) -> bool {
         let (gate, position) = (&self.thread.lossless, self.thread.node.keyspace.ring_head());
-        let is_confirmed = |ticket| gate.confirm(ticket, position, clock_ms) == Confirmation::Given;
+        let is_confirmed =
+            |ticket| gate.confirm(ticket, position, steady_ms) == Confirmation::Given;
         self.replies.is_empty()
             && self.held_for == 0
             && (!self.replies.wait_for_disk() || self.replies.awaited_position() == 0)

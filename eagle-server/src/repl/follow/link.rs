@@ -1,7 +1,7 @@
 //! The link to the primary, as all threads of this node see it.
 
 use super::arrivals::Arrivals;
-use eagle_base::clock::unix_ms;
+use eagle_base::clock::steady_s;
 use eagle_base::config::special::PrimaryAddress;
 use eagle_base::log;
 use parking_lot::Mutex;
@@ -120,7 +120,7 @@ impl Link {
         match phase {
             LinkPhase::Connected => self.down_since_s.store(0, Relaxed),
             _ if before == LinkPhase::Connected => {
-                let now_s = unix_ms() / 1000;
+                let now_s = steady_s();
                 self.down_since_s.store(now_s, Relaxed);
                 self.copy_until_s.store(now_s, Relaxed);
             }
@@ -188,7 +188,7 @@ impl Link {
     }
 
     pub(super) fn note_heard(&self) {
-        self.heard_at_s.store(unix_ms() / 1000, Relaxed);
+        self.heard_at_s.store(steady_s(), Relaxed);
     }
 
     /// The flag that tells whether the link has ended, for code that commits requests received by it.
@@ -405,6 +405,8 @@ impl Following {
 
 #[cfg(test)]
 mod tests {
+    use eagle_base::clock::steady_ms;
+
     use super::*;
 
     #[test]
@@ -414,7 +416,7 @@ mod tests {
             let host = "127.0.0.1".to_owned();
             following.follow(PrimaryAddress { host, port }, keeps_copy)
         };
-        let is_whole = |link: &Link| link.data_age_ms(unix_ms()).is_some();
+        let is_whole = |link: &Link| link.data_age_ms(steady_ms()).is_some();
         let first = follow(1, false);
         assert!(!is_whole(&first), "nothing has come yet");
         first.note_heard();
@@ -448,9 +450,9 @@ mod tests {
             // The replica fails to reach its primary.
             link.set_phase(LinkPhase::Connecting);
             link.set_phase(LinkPhase::Connect);
-            link.data_age_ms(unix_ms())
+            link.data_age_ms(steady_ms())
         };
         assert_eq!(age_ms(false), None);
-        assert!(age_ms(true).is_some_and(|age_ms| age_ms > unix_ms() / 2));
+        assert!(age_ms(true).is_some_and(|age_ms| age_ms > steady_ms() / 2));
     }
 }

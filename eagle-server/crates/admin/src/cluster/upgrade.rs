@@ -195,8 +195,10 @@ impl Upgrade {
             None => false,
         };
         let after = self.healthy(&address, self.limit())?;
-        if let Some(stand_in) = stand_in {
-            after.hand_over(&self.access, stand_in, after.myself())?;
+        // A failover meanwhile may have given the slots to another replica, or back to this node.
+        let primary = after.myself().line.primary.and_then(|id| after.find(id));
+        if let Some(primary) = primary.filter(|_| stand_in.is_some()) {
+            after.hand_over(&self.access, primary, after.myself())?;
             say("  it has its slots back");
             self.healthy(&address, self.limit())?;
         }

@@ -8,8 +8,8 @@
 
 use super::{Progress, Report, Role, Term, Verdict};
 use crate::NodeId;
+use eagle_base::clock::steady_ms;
 use parking_lot::Mutex;
-use rustix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -18,12 +18,6 @@ use tokio::sync::Notify;
 
 /// A replica's connection counts as neglected if its task has not run for this long.
 const NEGLECT_MS: u64 = 200;
-
-/// Milliseconds of the clock for leases. It never jumps, and also counts while the machine is suspended.
-pub fn clock_ms() -> u64 {
-    let now = clock_gettime(ClockId::Boottime);
-    now.tv_sec as u64 * 1000 + now.tv_nsec as u64 / 1_000_000
-}
 
 /// Names the period in which a request began.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -62,6 +56,8 @@ pub struct Gate {
     position: AtomicU64,
     /// 0 without a term.
     lease_until_ms: AtomicU64,
+    /// The time from which [`Gate::is_in_doubt`], by the steady clock and by the wall clock. Each is inverted, so that the default is never.
+    doubt_ms: [AtomicU64; 2],
     inner: Mutex<Inner>,
     reporter: OnceLock<Reporter>,
     /// Notified when a pending reply may have become confirmed or void.
@@ -84,6 +80,8 @@ struct Inner {
 struct Link {
     replica: NodeId,
     acknowledged: Option<u64>,
+    /// How far the stream has been written to its socket.
+    sent: u64,
     /// When its task last ran.
     attended_ms: Option<u64>,
     close: Box<dyn Fn() + Send>,
@@ -145,6 +143,24 @@ impl Gate {
         self.may_lack_writes.store(may_lack_writes, Relaxed);
     }
 
+    /// Whether this primary has been paused for so long that it may have been replaced, and has not heard from a majority since. `unix_ms` is
+    /// the time of the request.
+    #[inline]
+    pub fn is_in_doubt(&self, unix_ms: u64) -> bool {
+        let [steady, wall] = &self.doubt_ms;
+        // The wall clock only saves reading another one.
+        unix_ms >= !wall.load(Relaxed) && steady_ms() >= !steady.load(Relaxed)
+    }
+
+    pub(crate) fn set_doubt(&self, steady_ms: u64, unix_ms: u64) {
+        for (word, at_ms) in self.doubt_ms.iter().zip([steady_ms, unix_ms]) {
+            // Every request reads these words.
+            if word.load(Relaxed) != !at_ms {
+                word.store(!at_ms, Relaxed);
+            }
+        }
+    }
+
     /// Call it before the request is routed.
     #[inline]
     pub fn ticket(&self) -> Ticket {
@@ -191,7 +207,7 @@ impl Gate {
     pub async fn confirmed(&self, ticket: Ticket, position: u64) -> bool {
         loop {
             let changed = self.changed.notified();
-            match self.confirm(ticket, position, clock_ms) {
+            match self.confirm(ticket, position, steady_ms) {
                 Confirmation::Pending => changed.await,
                 decided => return decided == Confirmation::Given,
             }
@@ -225,6 +241,7 @@ impl Gate {
             Link {
                 replica,
                 acknowledged,
+                sent: 0,
                 attended_ms: None,
                 close,
             },
@@ -258,6 +275,13 @@ impl Gate {
     pub fn attend(&self, client: u64, clock_ms: u64) {
         if let Some(link) = self.inner.lock().links.get_mut(&client) {
             link.attended_ms = Some(clock_ms);
+        }
+    }
+
+    /// The stream has been written to this connection up to `offset`.
+    pub fn note_sent(&self, client: u64, offset: u64) {
+        if let Some(link) = self.inner.lock().links.get_mut(&client) {
+            link.sent = offset;
         }
     }
 
@@ -303,6 +327,11 @@ impl Gate {
             neglected: neglected.map(|link| link.replica).collect(),
             cannot_write: inner.cannot_write,
             acknowledged: inner.acknowledged().collect(),
+            sent: inner
+                .links
+                .values()
+                .map(|link| (link.replica, link.sent))
+                .collect(),
             linked_in: inner.linked_in,
             is_fsynced: inner.is_fsynced,
             is_ending: inner.is_ending,

@@ -17,6 +17,7 @@ impl ClusterState {
     pub fn tick(&mut self, now_ms: u64) {
         self.now_ms = now_ms;
         self.write_config();
+        self.notice_pause();
         if std::mem::take(&mut self.pending.is_broadcast_due) {
             self.broadcast_pong();
         }
@@ -94,12 +95,13 @@ impl ClusterState {
         if node.flags.contains(NodeFlags::NOADDR) {
             // It cannot be pinged. If it were alive at another address, its own pings would have told that.
             let heard_ms = node.data_received_ms.max(node.created_ms);
-            if since(heard_ms) > timeout_ms && !node.is_unreachable() {
+            if since(heard_ms) > timeout_ms && (!node.is_unreachable() || node.is_suspicion_old) {
                 self.suspect(key);
             }
             return;
         }
-        if node.has_crashed() && !node.is_unreachable() {
+        let is_overdue = since(node.data_received_ms.max(node.created_ms)) > timeout_ms;
+        if node.has_crashed() && !node.is_unreachable() || node.is_suspicion_old && is_overdue {
             return self.suspect(key);
         }
         let pinged = node.ping_sent_ms != 0;

@@ -7,8 +7,8 @@
 //!     +------- answer -----------+   answer; a voter also waits until 2T after the FAIL  --+
 //! ```
 //! A voter that answers again keeps its FAIL mark for a while, because one of its replicas may be in the middle of an election. That
-//! wait is only 2 s if the replica is synchronous. A mark that was loaded from `nodes.conf` ends with the first answer, because the failure
-//! may be long over.
+//! wait is only 2 s if the replica is synchronous. A mark that was loaded from `nodes.conf` is only a suspicion, because the failure may be
+//! long over. It leads to FAIL after the node timeout, or when another node has marked the node as FAIL.
 
 use super::effect::LogLevel;
 use super::node::{FailureReport, NodeKey};
@@ -70,6 +70,7 @@ impl ClusterState {
     /// Marks a PFAIL node as FAIL if a quorum of voters suspects it.
     pub(super) fn consider_failed(&mut self, key: NodeKey) {
         if !self.node(key).flags.contains(NodeFlags::PFAIL)
+            || self.node(key).is_suspicion_old
             || self.failure_reports(key) + 1 < self.quorum()
         {
             return;
@@ -105,7 +106,7 @@ impl ClusterState {
         let (now_ms, timeout_ms) = (self.now_ms, self.config.node_timeout_ms);
         let node = self.node_mut(key);
         node.flags = node.flags.with(NodeFlags::FAIL).without(NodeFlags::PFAIL);
-        node.failed_ms = now_ms;
+        (node.failed_ms, node.is_suspicion_old) = (now_ms, false);
         node.failed_ms_max = match node.is_replaceable() {
             true => REPLACEABLE_FAILED_MS,
             false => u64::MAX,
@@ -135,6 +136,7 @@ impl ClusterState {
     pub(super) fn suspect(&mut self, key: NodeKey) {
         let node = self.node_mut(key);
         node.flags |= NodeFlags::PFAIL;
+        node.is_suspicion_old = false;
         let id = node.id;
         self.log(LogLevel::Debug, format!("Node {id} possibly failing."));
         self.slots_changed();
@@ -171,7 +173,7 @@ impl ClusterState {
             // A ping sent before this connection was opened was sent again on it.
             node.answered_ms = node.ping_sent_ms.max(connected_ms);
         }
-        node.ping_sent_ms = 0;
+        (node.ping_sent_ms, node.had_failed, node.is_suspicion_old) = (0, false, false);
         let recovered = if node.flags.contains(NodeFlags::PFAIL) {
             node.flags.set(NodeFlags::PFAIL, false)
         } else if node.is_failed()

@@ -107,7 +107,7 @@ impl ClusterState {
         drawn
             .chain(suspects)
             .take(usize::from(u16::MAX))
-            .map(gossip_entry)
+            .map(|node| gossip_entry(node, |at_ms| self.wall_time(at_ms)))
             .collect()
     }
 
@@ -161,6 +161,7 @@ impl ClusterState {
 
     fn digest_known(&mut self, sender: Option<NodeKey>, key: NodeKey, entry: &GossipEntry) {
         let suspected = entry.flags.intersects(NodeFlags::PFAIL | NodeFlags::FAIL);
+        self.node_mut(key).is_suspicion_old &= !entry.flags.contains(NodeFlags::FAIL);
         let may_report = |key: &NodeKey| self.node(*key).is_primary() || self.node(*key).is_voter();
         if let Some(reporter) = sender.filter(may_report) {
             if !suspected {
@@ -180,7 +181,8 @@ impl ClusterState {
         if !node.is_unreachable() && node.ping_sent_ms == 0 && self.failure_reports(key) == 0 {
             // Taking over the sender's pong time for the node saves a ping. The tolerance keeps a wrong clock from
             // doing much harm.
-            let pong_received_ms = u64::from(entry.pong_received_s) * 1000;
+            let pong_received_ms = (u64::from(entry.pong_received_s) * 1000)
+                .saturating_sub_signed(self.wall_offset_ms);
             if pong_received_ms <= self.now_ms + CLOCK_TOLERANCE_MS {
                 let node = self.node_mut(key);
                 node.pong_received_ms = node.pong_received_ms.max(pong_received_ms);
@@ -306,8 +308,8 @@ impl ClusterState {
     }
 }
 
-fn gossip_entry(node: &Node) -> GossipEntry {
-    let seconds = |ms: u64| u32::try_from(ms / 1000).unwrap_or(u32::MAX);
+fn gossip_entry(node: &Node, wall_time: impl Fn(u64) -> u64) -> GossipEntry {
+    let seconds = |ms: u64| u32::try_from(wall_time(ms) / 1000).unwrap_or(u32::MAX);
     GossipEntry {
         id: node.id,
         ping_sent_s: seconds(node.ping_sent_ms),

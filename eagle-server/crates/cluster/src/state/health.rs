@@ -11,6 +11,9 @@ const WRITABLE_DELAY_MS: u64 = 2000;
 /// The shortest and longest time, in milliseconds, that a primary waits for the same reason after being in a minority.
 const REJOIN_DELAY_MS: (u64, u64) = (500, 5000);
 
+/// A shorter time between two ticks is no pause, whatever the node timeout is.
+const PAUSE_MS_MIN: u64 = 1000;
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct HealthClock {
     /// Whether the state is ok.
@@ -23,6 +26,10 @@ pub(super) struct HealthClock {
     minority_ms: u64,
     /// The value of [`ClusterState::heard_ms`] at the end of the last run; 0 if unknown.
     pub(super) heard_ms: u64,
+    /// The time of the last tick.
+    ticked_ms: Option<u64>,
+    /// When this node woke from a long pause, unless a majority has heard from it since.
+    woke_ms: Option<u64>,
 }
 
 impl HealthClock {
@@ -81,6 +88,52 @@ impl ClusterState {
         );
     }
 
+    /// Call it in each tick. After a pause in which this node may have been replaced, it asks the voters.
+    pub(super) fn notice_pause(&mut self) {
+        if self
+            .pause_end_ms()
+            .is_some_and(|end_ms| self.now_ms >= end_ms)
+        {
+            self.health.woke_ms = Some(self.now_ms);
+        }
+        self.health.ticked_ms = Some(self.now_ms);
+        if !self.is_unheard_since_pause() || !self.me().serves_slots() {
+            self.health.woke_ms = None;
+            return;
+        }
+        let voters = self.nodes.values().filter(|node| node.is_voter());
+        for link in Vec::from_iter(voters.filter_map(|node| node.outbound)) {
+            self.ping_again(link);
+        }
+    }
+
+    /// If no tick comes before this time, the other nodes may replace this one.
+    fn pause_end_ms(&self) -> Option<u64> {
+        Some(
+            self.health
+                .ticked_ms?
+                .saturating_add(self.config.node_timeout_ms.max(PAUSE_MS_MIN)),
+        )
+    }
+
+    fn is_unheard_since_pause(&self) -> bool {
+        self.health
+            .woke_ms
+            .is_some_and(|woke_ms| self.heard_ms() < woke_ms)
+    }
+
+    /// From this time on, requests must wait, because this primary may have been replaced without knowing. A tick puts it off. Lossless
+    /// failover has leases instead.
+    pub(crate) fn doubts_from_ms(&self) -> u64 {
+        match self.pause_end_ms() {
+            Some(_) if !self.health.ok || !self.me().serves_slots() || self.is_lossless() => {
+                u64::MAX
+            }
+            Some(_) if self.is_unheard_since_pause() => 0,
+            end_ms => end_ms.unwrap_or(u64::MAX),
+        }
+    }
+
     /// Logs why the cluster is down, if it was up before and the reason is new.
     fn log_reason(&mut self, has_majority: bool) {
         let reason = match has_majority {
@@ -129,7 +182,9 @@ impl ClusterState {
         let mut replicas = self.me().replicas.iter().copied();
         was_short
             && self.heard_ms() >= started_ms
-            && replicas.all(|key| self.node(key).is_failed() || has_answered(key))
+            && replicas.all(|key| {
+                self.node(key).is_failed() || self.node(key).had_failed || has_answered(key)
+            })
     }
 
     /// Whether every slot has an owner that has not failed.

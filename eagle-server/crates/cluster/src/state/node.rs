@@ -90,6 +90,12 @@ pub(super) struct Node {
     pub failed_ms_max: u64,
     /// True if the node was silent or refused connections when it was marked FAIL, and has sent nothing since.
     pub is_failure_seen: bool,
+    /// The last run had marked it as FAIL.
+    pub had_failed: bool,
+    /// Its PFAIL mark is from the last run, and nothing has confirmed that mark yet.
+    pub is_suspicion_old: bool,
+    /// The link on which its last message came.
+    pub last_link: Option<LinkId>,
     pub outbound: Option<LinkId>,
     pub inbound: Option<LinkId>,
 }
@@ -135,6 +141,9 @@ impl Node {
             offers_to_vote: false,
             refusals: 0,
             failed_ms_max: u64::MAX,
+            had_failed: false,
+            is_suspicion_old: false,
+            last_link: None,
             is_failure_seen: false,
             outbound: None,
             inbound: None,

@@ -111,8 +111,10 @@ pub struct ClusterState {
     pub(super) config: Config,
     pub(super) profile: Profile,
     pub(super) rng: StdRng,
-    /// The time of the present call, Unix milliseconds.
+    /// The time of the present call, in milliseconds of a clock that never jumps.
     pub(super) now_ms: u64,
+    /// How far the wall clock is ahead of that clock.
+    pub(super) wall_offset_ms: i64,
     pub(super) myself: NodeKey,
     pub(super) nodes: BTreeMap<NodeKey, Node>,
     /// The same nodes by ID. Invariant: one entry for each entry of `nodes`.
@@ -200,6 +202,7 @@ impl ClusterState {
             links: BTreeMap::new(),
             links_made: 0,
             ticks: 0,
+            wall_offset_ms: 0,
             counters: Counters::default(),
             faults: Faults::default(),
             replication: ReplicationView::default(),
@@ -226,6 +229,14 @@ impl ClusterState {
         state
     }
 
+    /// The Unix time that messages and reports give for a time of this state. Zero and the highest number stand for no time, and stay.
+    pub(crate) fn wall_time(&self, at_ms: u64) -> u64 {
+        match at_ms {
+            0 | u64::MAX => at_ms,
+            _ => at_ms.saturating_add_signed(self.wall_offset_ms),
+        }
+    }
+
     /// Passes the value of [`ClusterState::heard_ms`] from the last run.
     pub fn resume(&mut self, heard_ms: u64) {
         self.health.heard_ms = heard_ms;
@@ -247,8 +258,10 @@ impl ClusterState {
         let then = |ms: u64| if ms == 0 { 0 } else { self.now_ms };
         (node.ping_sent_ms, node.pong_received_ms) =
             (then(line.ping_sent_ms), then(line.pong_received_ms));
+        node.is_suspicion_old = node.is_unreachable();
         if node.is_failed() {
-            (node.failed_ms, node.failed_ms_max) = (self.now_ms, 0);
+            node.flags = node.flags.without(NodeFlags::FAIL).with(NodeFlags::PFAIL);
+            node.had_failed = true;
         }
         node.config_epoch = if node.is_replica() {
             0

@@ -71,6 +71,7 @@ impl ClusterState {
     fn process(&mut self, link: LinkId, header: &Header, body: Body) {
         let sender = self.identify(link, header);
         if let Sender::Known(key) = sender {
+            self.node_mut(key).last_link = Some(link);
             let is_heartbeat = matches!(body, Body::Ping(_) | Body::Pong(_) | Body::Meet(_));
             if self.note_sender(key, header) && !is_heartbeat {
                 // Otherwise this node would know the sender's new epoch without its claim, and would ignore an UPDATE

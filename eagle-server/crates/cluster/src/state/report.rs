@@ -261,8 +261,8 @@ impl ClusterState {
                 node.flags
             },
             primary: node.primary.map(|primary| self.node(primary).id),
-            ping_sent_ms: node.ping_sent_ms,
-            pong_received_ms: node.pong_received_ms,
+            ping_sent_ms: self.wall_time(node.ping_sent_ms),
+            pong_received_ms: self.wall_time(node.pong_received_ms),
             config_epoch: speaks_for.config_epoch,
             connected: node.outbound.is_some() || key == self.myself,
             slots: node.slots.clone(),
@@ -484,7 +484,7 @@ impl ClusterState {
                 link: *link,
                 direction: entry.direction,
                 node: self.node(entry.node?).id,
-                created_ms: entry.created_ms,
+                created_ms: self.wall_time(entry.created_ms),
             })
         };
         let mut links: Vec<LinkReport> = self.links.iter().filter_map(report).collect();

@@ -13,6 +13,7 @@ mod forming;
 mod guard;
 mod moves;
 mod network;
+mod nodes_conf;
 mod outages;
 mod scenario;
 mod size;
@@ -113,6 +114,20 @@ fn a_move_that_replaces_a_voter_gives_no_quorum_to_both_sides() {
 /// Set `CLUSTER_SIM_OUTAGES_SECONDS` to run this test for longer, with new seeds.
 #[test]
 fn after_any_outage_a_shard_returns_with_its_best_copy() {
+    check_outages(
+        outages::run,
+        &["went on after a loss", "better replica", "kept copy"],
+    );
+}
+
+/// The same variable lets this test run for longer.
+#[test]
+fn three_nodes_survive_the_loss_of_any_one_at_any_instant() {
+    check_outages(outages::short::run, &["lost node", "firewall"]);
+}
+
+/// Runs the seeds of a simulation of outages, in which all `events` must happen.
+fn check_outages(run: fn(u64, &mut outages::Counts) -> Result<(), String>, events: &[&str]) {
     let count = if number("CLUSTER_SIM_SEED").is_some() {
         1
     } else {
@@ -120,7 +135,7 @@ fn after_any_outage_a_shard_returns_with_its_best_copy() {
     };
     let mut seeds = Seeds::new("CLUSTER_SIM_OUTAGES_SECONDS", "CLUSTER_SIM_SEED", 0, count);
     let mut counts = outages::Counts::new();
-    let results = seeds.by_ref().map(|seed| outages::run(seed, &mut counts));
+    let results = seeds.by_ref().map(|seed| run(seed, &mut counts));
     let faults = Vec::from_iter(results.filter_map(Result::err).take(30));
     println!(
         "{} seeds from {}: {counts:#?}",
@@ -129,7 +144,7 @@ fn after_any_outage_a_shard_returns_with_its_best_copy() {
     );
     let last_lines = Vec::from_iter(faults.iter().filter_map(|fault| fault.lines().last()));
     assert!(faults.is_empty(), "{}\n{last_lines:#?}", faults[0]);
-    for event in ["went on after a loss", "better replica", "kept copy"] {
+    for event in events {
         assert!(count == 1 || counts.contains_key(event), "no {event}");
     }
 }

@@ -4,10 +4,10 @@ use crate::checks::Checks;
 use crate::data::Data;
 pub use crate::guard::Guard;
 use crate::network::{Agenda, Conn, ConnIndex, End, Event, Way};
+use crate::nodes_conf::nodes_conf;
 use bytes::Bytes;
 use eagle_cluster::config_file::ClusterFile;
 use eagle_cluster::lossless::{DataSource, Rules};
-use eagle_cluster::moves::ranges_text;
 use eagle_cluster::state::{ClusterState, Config, Effect, LinkId, ReplicationView, forming};
 use eagle_cluster::{NodeId, SLOT_COUNT, SlotSet};
 use rand::rngs::StdRng;
@@ -102,6 +102,8 @@ pub struct World {
     pub sent_bytes: u64,
     /// Frames from the first host of a pair do not reach the second. [`World::split`] applies a change.
     pub cuts: BTreeSet<(HostIndex, HostIndex)>,
+    /// A firewall drops the bus connections that this host accepts (1), or those that it opens (0). [`World::split`] applies a change.
+    pub firewall: Option<(HostIndex, usize)>,
     /// The number of reigns so far.
     reigns: u64,
     agenda: Agenda,
@@ -123,6 +125,7 @@ impl World {
             notices: None,
             sent_bytes: 0,
             cuts: BTreeSet::new(),
+            firewall: None,
             reigns: 0,
             agenda: Agenda::default(),
             conns: Vec::new(),
@@ -607,7 +610,10 @@ impl World {
         let (Some(initiator), target) = (self.conns[conn].ends[0], self.conns[conn].target) else {
             return;
         };
-        if self.conns[conn].broken || !self.hear_each_other(initiator.host, target) {
+        if self.conns[conn].broken
+            || !self.hear_each_other(initiator.host, target)
+            || !self.lets_through(conn, 0)
+        {
             if self.hosts[target].guard.is_some() {
                 // The initiator may go on hearing the target, so only the limit for connecting ends this link.
                 self.agenda.add(
@@ -739,6 +745,7 @@ impl World {
         conn.ends[0].is_none_or(|end| {
             let hosts = [end.host, conn.target];
             self.reaches(hosts[way], hosts[1 - way])
+                && self.firewall.is_none_or(|(host, end)| hosts[end] != host)
         })
     }
 
@@ -761,32 +768,6 @@ impl World {
     fn chance(&mut self, of_a_million: u32) -> bool {
         of_a_million > 0 && self.rng.random_range(0..1_000_000) < of_a_million
     }
-}
-
-/// Returns the text of `nodes.conf` for the host `own`, as if the cluster had run before. `shard_of` gives each host's primary.
-pub fn nodes_conf(
-    ids: &[NodeId],
-    own: HostIndex,
-    epoch: usize,
-    shard_of: impl Fn(HostIndex) -> HostIndex,
-    slots_of: impl Fn(HostIndex) -> SlotSet,
-) -> String {
-    let line = |host: HostIndex| {
-        let (id, ip, shard) = (ids[host], ip_of(host), shard_of(host));
-        let myself = if host == own { "myself," } else { "" };
-        let role = match host == shard {
-            true => "master -".to_owned(),
-            false => format!("slave {}", ids[shard]),
-        };
-        let (epoch, slots) = (shard + 1, ranges_text(&slots_of(host), " "));
-        let line = format!("{id} {ip}:7000@17000 {myself}{role} 0 1 {epoch} connected {slots}");
-        line.trim_end().to_owned() + "\n"
-    };
-    let (lines, shard) = (
-        String::from_iter((0..ids.len()).map(line)),
-        ids[shard_of(own)],
-    );
-    format!("{lines}vars currentEpoch {epoch} lastVoteEpoch 0 shardId {shard}\n")
 }
 
 pub fn ip_of(index: HostIndex) -> IpAddr {

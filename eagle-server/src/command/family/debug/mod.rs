@@ -287,6 +287,15 @@ const SUBCOMMANDS: &[Subcommand] = &[
         ],
     ),
     subcommand(
+        "STEP-CLOCK",
+        (1, 1),
+        step_clock,
+        &[
+            "STEP-CLOCK <milliseconds>",
+            "    Move the wall clock of this process, as if the machine's clock were set.",
+        ],
+    ),
+    subcommand(
         "STORED-BYTES",
         (1, 1),
         stored_bytes,
@@ -362,6 +371,12 @@ fn slot_migration(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
 fn pause_cron(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
     let node = cx.node;
     set_switch(cx, &node.cron_paused, is_on(words[1]))
+}
+
+fn step_clock(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
+    let step_ms = integer::parse_i64(words[1]).and_then(|ms| i32::try_from(ms).ok());
+    eagle_base::clock::step_wall_clock(step_ms.ok_or(errors::NOT_INTEGER)?.into());
+    cx.reply_ok()
 }
 
 fn stored_bytes(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {

@@ -5,6 +5,7 @@ use crate::command::request::context::Context;
 use crate::command::service::replication::{follow, older_replicas};
 use crate::command::service::{health, pool_file};
 use crate::repl::{Link, LinkPhase, Phase, Replica};
+use eagle_base::clock::steady_s;
 use eagle_cluster::{Topology, TopologyNode};
 use eagle_core::pmem::ring::KEPT_BYTES_MAX;
 use eagle_core::pmem::try_reading;
@@ -151,7 +152,7 @@ pub(in crate::command::family) fn with_primary<R>(
 
 /// The primary that this node follows, and the state of the link.
 fn primary(report: &mut Report, cx: &Context<'_>, link: &Link) {
-    let now_s = cx.now_ms / 1000;
+    let now_s = steady_s();
     let (phase, is_up) = (link.phase(), link.is_up());
     report.field("role", "slave");
     report.field("master_host", link.primary.host.as_str());
@@ -230,13 +231,13 @@ pub(super) fn replication(report: &mut Report, cx: &Context<'_>) {
     let replication = &cx.config.replication;
     let lag_max_s = u64::from(replication.min_replicas_max_lag);
     if replication.min_replicas_to_write != 0 && lag_max_s != 0 {
-        let good = cx.node.replicas.count_good(lag_max_s, cx.now_ms / 1000);
+        let good = cx.node.replicas.count_good(lag_max_s, steady_s());
         report.field("min_slaves_good_slaves", good);
     }
     for (index, replica) in cx.node.replicas.all().iter().enumerate() {
         let (phase, port) = (replica.phase(), replica.offer.port);
         let lag_s = match phase {
-            Phase::Online => replica.lag_s(cx.now_ms / 1000),
+            Phase::Online => replica.lag_s(steady_s()),
             _ => 0,
         };
         report.field(

@@ -7,7 +7,7 @@ use eagle_cluster::lossless::{self, Admission};
 use eagle_cluster::{NodeFlags, NodeIndex, SLOT_COUNT, Topology, TopologyNode};
 use eagle_core::store::DATABASES_MAX;
 use eagle_metrics::health::{Finding, Level, Reason, listed};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A node's name for people.
 pub fn address_of(node: &TopologyNode) -> String {
@@ -174,7 +174,7 @@ pub(super) fn silent(case: &Case<'_>) -> Option<Finding> {
     Some(Finding::warning(Reason::NodeSilent, detail).sending_away(is_cut_off))
 }
 
-/// A cluster that was built without any replicas lacks none.
+/// A cluster that was built without any replicas lacks none. With `cluster-form`, each shard should have the replicas that it names.
 pub(super) fn bare_shards(case: &Case<'_>) -> Option<Finding> {
     let topology = case.node.cluster.as_ref()?.topology();
     let serving: BTreeSet<NodeIndex> = topology.serving().into_iter().collect();
@@ -182,14 +182,33 @@ pub(super) fn bare_shards(case: &Case<'_>) -> Option<Finding> {
     let has_replicas = topology.nodes().any(|(index, node)| {
         node.primary.is_some() || (has_failed(node) && !serving.contains(&index))
     });
-    if !has_replicas {
+    let formation = &case.node.config.added().load().forming.cluster_form;
+    let wanted = formation
+        .as_ref()
+        .map_or(0, |formation| usize::from(formation.replicas));
+    if !has_replicas && wanted == 0 {
         return None;
     }
-    let working = topology.nodes().filter(|(_, node)| !is_unreachable(node));
-    let followed: BTreeSet<NodeIndex> = working.filter_map(|(_, node)| node.primary).collect();
-    let names = named(&topology, |index, node| {
-        serving.contains(&index) && !has_failed(node) && !followed.contains(&index)
-    })?;
-    let detail = format!("No replica can take over from {names}.");
-    Some(Finding::warning(Reason::ShardWithoutReplica, detail))
+    let mut working = BTreeMap::<NodeIndex, usize>::new();
+    for (_, node) in topology.nodes().filter(|(_, node)| !is_unreachable(node)) {
+        node.primary
+            .inspect(|primary| *working.entry(*primary).or_default() += 1);
+    }
+    let with_fewer = |count| {
+        named(&topology, |index, node| {
+            serving.contains(&index)
+                && !has_failed(node)
+                && working.get(&index).map_or(0, |it| *it) < count
+        })
+    };
+    if let Some(names) = with_fewer(1) {
+        let detail = format!("No replica can take over from {names}.");
+        return Some(Finding::warning(Reason::ShardWithoutReplica, detail));
+    }
+    // A replica that has failed is a finding of its own.
+    let names =
+        with_fewer(wanted).filter(|_| !topology.nodes().any(|(_, node)| is_unreachable(node)))?;
+    let detail =
+        format!("cluster-form asks for {wanted} replicas, and there are fewer for {names}.");
+    Some(Finding::warning(Reason::ReplicaLost, detail))
 }

@@ -4,6 +4,7 @@ use super::{cpu, examine, is_nearly_gone};
 use crate::command::service::replication::{ancestry, kept_copy};
 use crate::command::service::{foreign_keys, leftovers, pool_file, unclean_pool};
 use crate::node::Node;
+use eagle_base::clock::steady_ms;
 use eagle_base::clock::unix_ms;
 use eagle_base::progress;
 use eagle_cluster::lossless::Rules;
@@ -136,7 +137,7 @@ fn measure(node: &Node) -> Measured {
         None => process::available_bytes().map(|free| node.keyspace.usage().pages + free),
     };
     let silent_nodes = node.cluster.iter().flat_map(|cluster| {
-        cluster.look(|state| state.unanswered_since(unix_ms().saturating_sub(SILENT_MS)))
+        cluster.look(|state| state.unanswered_since(steady_ms().saturating_sub(SILENT_MS)))
     });
     Measured {
         pool_bytes_max,

@@ -4,6 +4,7 @@ use super::{Case, cluster, size};
 use crate::command::service::replication::primary::lacks_replicas;
 use crate::node::Node;
 use crate::repl::{History, LinkPhase, Phase, Replica};
+use eagle_base::clock::{steady_ms, steady_s};
 use eagle_metrics::health::{Finding, Reason, listed};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,12 +20,12 @@ pub(super) fn primary(case: &Case<'_>) -> Option<Finding> {
     let primary = format!("{}:{}", link.primary.host, link.primary.port);
     if link.is_up() {
         // The link is given up only after `repl-timeout`. A primary that lives pings.
-        let silent_s = link.silent_s(case.now_ms / 1000);
+        let silent_s = link.silent_s(steady_s());
         let is_silent = silent_s > 2 * u64::from(replication.repl_ping_replica_period) + BEHIND_S;
         let detail = || format!("{primary} has sent nothing for {silent_s} s.");
         return is_silent.then(|| Finding::warning(Reason::PrimaryLost, detail()));
     }
-    let has_copy = link.data_age_ms(case.now_ms).is_some();
+    let has_copy = link.data_age_ms(steady_ms()).is_some();
     let reads = match (has_copy, replication.replica_serve_stale_data) {
         (_, false) => "Reads are refused with MASTERDOWN",
         (true, true) => "Reads return stale data",
@@ -143,7 +144,7 @@ fn replicas_behind(case: &Case<'_>) -> Option<Finding> {
     let servers = replicas.iter().filter(|replica| is_server(replica));
     let behind = servers.filter_map(|replica| {
         let bytes = written.saturating_sub(replica.acked());
-        let silent_s = replica.lag_s(case.now_ms / 1000);
+        let silent_s = replica.lag_s(steady_s());
         let omissions = replica.account.as_ref().map(|account| account.omissions());
         let omissions = omissions.unwrap_or_default();
         let how = match replica.phase() {

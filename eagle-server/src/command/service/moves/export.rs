@@ -4,7 +4,8 @@ use super::attempt::Attempt;
 use super::begin::{end_in, keep};
 use super::link::{Link, rest};
 use super::{Cause, Failure, nap, pause};
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
+use eagle_base::clock::steady_ms;
 use eagle_cluster::Cluster;
 use eagle_cluster::moves::{Job, Phase};
 use eagle_cluster::state::{Handover, NOT_NOW};
@@ -93,7 +94,7 @@ fn settle(
             link = None;
         }
         if ended_ms.is_none() && matches!(heard, Ok(true)) {
-            ended_ms = Some(unix_ms());
+            ended_ms = Some(steady_ms());
         }
         let (handover, has_left) = cluster.act(|state, now_ms| {
             let handover = state.settle_move(job.name, ended_ms, now_ms);
@@ -137,7 +138,7 @@ fn settle(
             drop(link.take());
         }
         if ended_ms.is_none() && asked_at.elapsed() >= QUESTION_PERIOD {
-            ended_ms = has_ended_there(node, job).then(unix_ms);
+            ended_ms = has_ended_there(node, job).then(steady_ms);
             asked_at = Instant::now();
         }
         nap(began);

@@ -5,7 +5,8 @@
 use super::begin::end_in;
 use super::safety::{self, Part};
 use super::{Cause, Failure, pause, wait_until};
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
+use eagle_base::clock::steady_ms;
 use eagle_base::propagation::request;
 use eagle_cluster::Cluster;
 use eagle_cluster::moves::{Job, Phase};
@@ -62,7 +63,7 @@ fn claim(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Job) -> Result<(), Fail
     say(node, job, "REQUEST-PAUSE");
     wait_until(node, job, || Ok(job.phase() == Phase::Paused))?;
     safety::secure(node, cluster, job, Part::LastChanges)?;
-    let asked_ms = unix_ms();
+    let asked_ms = steady_ms();
     say(node, job, "REQUEST-FAILOVER");
     let mut turn = Turn::default();
     wait_until(node, job, || {

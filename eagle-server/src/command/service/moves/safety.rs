@@ -48,7 +48,7 @@ pub(super) fn secure(
     // A synchronous replica that is marked as failed may still be elected.
     let gate = lossless::gate(cluster);
     wait_until(node, job, || {
-        Ok(gate.confirm(gate.ticket(), head, lossless::clock_ms) == Confirmation::Given)
+        Ok(gate.confirm(gate.ticket(), head, eagle_base::clock::steady_ms) == Confirmation::Given)
     })?;
     if let Some(error) = pool_file::refusal(node) {
         let why = format!("The target cannot write its pool: {}", error.text());

@@ -8,6 +8,7 @@ use crate::node::shutdown::{Scheduled, ShutdownRequest};
 use crate::node::{Node, unix_ms};
 use crate::repl::{Batch, Phase, Replica, Terms};
 use crate::session::PausedBy;
+use eagle_base::clock::{steady_ms, steady_s};
 use eagle_base::config::Config;
 use eagle_base::propagation::request;
 use eagle_core::store::{Access, Keyspace, Turn};
@@ -29,7 +30,7 @@ impl Rounds {
         start_due(node);
         crate::command::service::backup::release_if_gone(node);
         failover::go_on(node);
-        let now_s = unix_ms() / 1000;
+        let now_s = steady_s();
         if !node.replicas.follow() {
             // The first ping comes a period after the first replica.
             self.pinged_at_s = now_s;
@@ -96,7 +97,7 @@ pub fn start_due(node: &Arc<Node>) {
     let owner = node.clone();
     let started = node
         .syncs
-        .start_due(terms, unix_ms(), move |batch, progress| {
+        .start_due(terms, steady_ms(), move |batch, progress| {
             // The stream must be kept before the snapshot's cut.
             owner.follow_ring();
             let config = owner.config.snapshot();
@@ -207,7 +208,7 @@ pub fn tell_lagging(node: &Node) {
     if count == 0 {
         return;
     }
-    let (head, now_s) = (node.keyspace.ring_head(), unix_ms() / 1000);
+    let (head, now_s) = (node.keyspace.ring_head(), steady_s());
     for replica in &lagging {
         let phase = replica.phase();
         let lag_s = match phase {
@@ -235,5 +236,5 @@ pub fn lacks_replicas(node: &Node, config: &Config) -> bool {
         u64::from(replication.min_replicas_max_lag),
     );
     let is_asked_for = wanted != 0 && lag_max_s != 0 && !node.following.is_replica();
-    is_asked_for && node.replicas.count_good(lag_max_s, unix_ms() / 1000) < wanted
+    is_asked_for && node.replicas.count_good(lag_max_s, steady_s()) < wanted
 }

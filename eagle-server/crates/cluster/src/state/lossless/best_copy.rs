@@ -85,7 +85,11 @@ impl ClusterState {
 
     fn begin_comparison(&mut self, lost_at: Position) {
         let nodes = self.nodes.values();
-        let failed = BTreeSet::from_iter(nodes.filter(|it| it.is_failed()).map(|it| it.id));
+        let failed = BTreeSet::from_iter(
+            nodes
+                .filter(|it| it.is_failed() || it.had_failed)
+                .map(|it| it.id),
+        );
         let (replicas, began_tick) = (self.replica_ids(), self.ticks);
         let comparison = &mut self.lossless.comparison;
         comparison.answers.retain(|_, it| it.is_unreadable());

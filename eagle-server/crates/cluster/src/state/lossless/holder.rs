@@ -7,6 +7,7 @@
 //! ```
 
 use super::acquire::{COMPARES, Phase};
+use super::lateness::{Lateness, Outage};
 use super::{LEASE_MS, TICK_MS};
 use crate::NodeId;
 use crate::lossless::message::Message;
@@ -19,7 +20,7 @@ use crate::state::open::ClusterState;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// After this time without a way to confirm replies, new requests are refused.
-const PATIENCE_MS: u64 = 1000;
+pub(super) const PATIENCE_MS: u64 = 1000;
 
 /// A replica is awaited after it has met this many targets in a row, each within half of `cluster-lossless-timeout`.
 const STEADY_TARGETS: u64 = 2;
@@ -30,25 +31,27 @@ pub(super) struct Holder {
     pub latest: Record,
     pub stored_at: BTreeSet<NodeId>,
     /// The latest record of this term that a quorum has stored.
-    committed: Option<Record>,
+    pub committed: Option<Record>,
     /// The members of `committed` and of all later records. Any of them may be the next primary (rule 2).
-    named: BTreeSet<NodeId>,
-    replicas: BTreeMap<NodeId, Replica>,
+    pub named: BTreeSet<NodeId>,
+    pub replicas: BTreeMap<NodeId, Replica>,
     /// When slots last were moving.
     moved_ms: Option<u64>,
     /// Since when a member is late, and has not been dropped.
-    late_ms: Option<u64>,
+    pub late_ms: Option<u64>,
+    pub outage: Outage,
 }
 
 #[derive(Debug, Default)]
-struct Replica {
+pub(super) struct Replica {
     lease_until_ms: u64,
-    is_complete: bool,
+    pub is_complete: bool,
     /// The offset that it must reach next, and whether it has granted a lease since that was set.
-    target: u64,
+    pub target: u64,
     has_granted: bool,
     /// For how many ticks in a row it has missed its target.
-    behind_ticks: u64,
+    pub behind_ticks: u64,
+    pub lateness: Lateness,
     steady_targets: u64,
     joining: Joining,
 }
@@ -70,14 +73,14 @@ impl Holder {
     }
 
     pub fn wants_to_drop(&self) -> bool {
-        self.late_ms.is_some()
+        self.late_ms.is_some() || self.outage.is_on
     }
 
     pub fn replicas(&self) -> Vec<NodeId> {
         self.replicas.keys().copied().collect()
     }
 
-    fn awaited(&self) -> impl Iterator<Item = (&NodeId, &Replica)> {
+    pub fn awaited(&self) -> impl Iterator<Item = (&NodeId, &Replica)> {
         let replicas = self.replicas.iter();
         replicas.filter(|(id, replica)| self.named.contains(id) || replica.joining != Joining::No)
     }
@@ -89,7 +92,7 @@ impl Holder {
 }
 
 impl ClusterState {
-    fn holder(&self) -> Option<&Holder> {
+    pub(super) fn holder(&self) -> Option<&Holder> {
         match &self.lossless.phase {
             Phase::Holding(holder) => Some(holder),
             _ => None,
@@ -125,6 +128,7 @@ impl ClusterState {
             replicas: BTreeMap::new(),
             moved_ms: None,
             late_ms: None,
+            outage: Outage::default(),
         };
         self.remove_late(&holder, &mut record.members);
         record.is_moving = !self.moves().is_empty();
@@ -297,62 +301,7 @@ impl ClusterState {
         record
     }
 
-    /// Whether a quorum was heard since a member became late. A primary that only receives nothing must not drop its replica: the
-    /// keepers would store that, and then elect nobody.
-    fn hears_keepers(&mut self, holder: &mut Holder) -> bool {
-        if holder.late_ms.is_none() {
-            self.ping_keepers(holder);
-        }
-        let late_ms = *holder.late_ms.get_or_insert(self.now_ms);
-        let heard = (self.nodes.values()).filter(|node| node.data_received_ms >= late_ms);
-        let heard = heard.map(|node| node.id).chain([self.my_id()]).collect();
-        self.is_quorum(&holder.latest, &holder.named, &heard)
-    }
-
-    fn ping_keepers(&mut self, holder: &Holder) {
-        for id in holder.latest.all_keepers() {
-            if let Some(link) = self.lookup(&id).and_then(|key| self.node(key).outbound) {
-                self.ping_again(link);
-            }
-        }
-    }
-
-    /// Removes the members that are late or gone, as far as `min-replicas-to-write` allows.
-    fn remove_late(&self, holder: &Holder, members: &mut BTreeSet<NodeId>) {
-        let is_gone = |id: &NodeId| {
-            let node = self.lookup(id).map(|key| self.node(key));
-            self.acknowledged(id).is_none()
-                && node.is_none_or(|node| node.is_failed() || node.refuses_connections())
-        };
-        let is_late = |id: &&NodeId| {
-            holder
-                .replicas
-                .get(id)
-                .is_some_and(|replica| self.is_late(replica))
-                || is_gone(id)
-                || self.is_forgotten(id)
-        };
-        let late: Vec<NodeId> = members
-            .iter()
-            .filter(|id| **id != self.my_id())
-            .filter(is_late)
-            .copied()
-            .collect();
-        // During a shutdown, keep at least one replica synchronous, so that it can be elected if this node never returns. When all nodes
-        // shut down together, the replicas exit first. Without this rule, they would all be dropped for not acknowledging.
-        let kept =
-            (self.lossless.settings.replicas_min).max(self.lossless.progress.is_ending.into());
-        let spare = members.len().saturating_sub(1 + kept);
-        for id in late.iter().take(spare) {
-            members.remove(id);
-        }
-    }
-
-    fn is_late(&self, replica: &Replica) -> bool {
-        replica.behind_ticks * TICK_MS >= self.lossless.settings.timeout_ms
-    }
-
-    fn acknowledged(&self, replica: &NodeId) -> Option<u64> {
+    pub(super) fn acknowledged(&self, replica: &NodeId) -> Option<u64> {
         let mut all = self.lossless.progress.acknowledged.iter();
         all.find(|(id, _)| id == replica).map(|(_, offset)| *offset)
     }
@@ -362,9 +311,7 @@ impl ClusterState {
             if !holder.is_settled() || state.ticks.is_multiple_of(10) {
                 state.send_stores(holder);
             }
-            if holder.wants_to_drop() {
-                state.ping_keepers(holder);
-            }
+            state.watch_own_links(holder);
             if holder.committed.is_some() && state.is_lossless() {
                 state.watch_replicas(holder);
                 state.send_probes(holder);
@@ -381,7 +328,7 @@ impl ClusterState {
         for id in known {
             holder.replicas.entry(id).or_default();
         }
-        let head = self.replication.offset;
+        let (head, is_excused) = (self.replication.offset, holder.outage.excuses());
         for (id, replica) in &mut holder.replicas {
             if replica.has_granted
                 && replica.is_complete
@@ -392,6 +339,7 @@ impl ClusterState {
             } else if !self.is_neglected(id, replica) {
                 replica.behind_ticks += 1;
             }
+            self.count_lateness(id, replica, is_excused);
             if 2 * replica.behind_ticks * TICK_MS >= self.lossless.settings.timeout_ms {
                 replica.steady_targets = 0;
             }
@@ -469,14 +417,9 @@ impl ClusterState {
             replica.lease_until_ms = replica.lease_until_ms.max(sent_ms + LEASE_MS);
             replica.has_granted |= now_ms < sent_ms + LEASE_MS;
             replica.is_complete = is_complete;
-        }
-    }
-
-    /// Whether this primary lacks a term, or waits for a replica that is late.
-    pub(super) fn is_stalled(&self) -> bool {
-        match self.holder().filter(|holder| holder.committed.is_some()) {
-            Some(holder) => holder.awaited().any(|(_, replica)| self.is_late(replica)),
-            None => self.wants_term() || self.gives_way(),
+            replica
+                .lateness
+                .note_answer(self.lossless.settings.timeout_ms);
         }
     }
 

@@ -90,8 +90,8 @@ impl ClusterState {
                 "rule 5: a keeper has promised the term of its record"
             );
             let (promised, record) = (*promised, record.clone());
-            self.tell(
-                self.node(to).id,
+            self.reply(
+                to,
                 &Message::Kept {
                     shard,
                     promised,

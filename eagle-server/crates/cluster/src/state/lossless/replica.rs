@@ -36,8 +36,8 @@ impl ClusterState {
         }
         self.check_goal();
         let is_complete = self.is_complete();
-        self.tell(
-            header.sender,
+        self.reply(
+            sender,
             &Message::Grant {
                 term,
                 sent_ms,

@@ -91,16 +91,48 @@ fn a_failed_voter_that_answers_is_believed_after_two_timeouts() {
 }
 
 #[test]
-fn a_failure_from_the_last_run_ends_with_the_first_answer() {
+fn a_failure_from_the_last_run_is_a_suspicion_that_ends_with_the_first_answer() {
     let mut bench = three_voters();
     bench.say(0, &Body::Fail(id(b'a')));
     bench.restart(0);
     bench.pass(100, &[1]);
-    assert!(bench.flags(b'a').contains(NodeFlags::FAIL));
+    bench.gossip(1, about(b'a', NodeFlags::PRIMARY | NodeFlags::PFAIL));
+    assert!(
+        bench.flags(b'a').contains(NodeFlags::PFAIL),
+        "two old suspicions are no quorum"
+    );
     let link = bench.peers[0].outbound;
     bench.state.on_connected(link, ip("10.0.0.1"), bench.now_ms);
     bench.answer(0);
-    assert!(!bench.flags(b'a').contains(NodeFlags::FAIL));
+    assert!(
+        !bench
+            .flags(b'a')
+            .intersects(NodeFlags::FAIL | NodeFlags::PFAIL)
+    );
+}
+
+#[test]
+fn the_node_timeout_or_another_node_confirms_a_failure_from_the_last_run() {
+    for (pause_ms, flag) in [(T + 200, NodeFlags::PFAIL), (100, NodeFlags::FAIL)] {
+        let mut bench = three_voters();
+        bench.say(0, &Body::Fail(id(b'a')));
+        bench.restart(0);
+        bench.pass(pause_ms, &[1]);
+        bench.gossip(1, about(b'a', NodeFlags::PRIMARY | flag));
+        assert!(bench.flags(b'a').contains(NodeFlags::FAIL));
+    }
+}
+
+#[test]
+fn a_primary_that_wakes_from_a_long_pause_doubts_until_a_majority_answers() {
+    let mut bench = three_voters();
+    bench.pass(3000, &[0, 1]);
+    assert_eq!(bench.state.doubts_from_ms(), bench.now_ms + T);
+    bench.now_ms += T;
+    bench.pass(300, &[]);
+    assert_eq!(bench.state.doubts_from_ms(), 0);
+    bench.pass(200, &[1]);
+    assert_eq!(bench.state.doubts_from_ms(), bench.now_ms + T);
 }
 
 #[test]

@@ -11,9 +11,11 @@
 //! 5. A node saves a copy only if it has a write that the shard lacks. With lossless failover, it saves none unless an acknowledged write
 //!    is lost, or the shard has resumed after a loss while the node was away.
 
+pub mod short;
 mod store;
 
-use crate::world::{Guard, HostIndex, Weather, World, nodes_conf};
+use crate::nodes_conf::nodes_conf;
+use crate::world::{Guard, HostIndex, Weather, World};
 use eagle_cluster::lossless::{Rules, Settings};
 use eagle_cluster::state::{ClusterState, Config};
 use eagle_cluster::{NodeId, SlotSet};
@@ -51,6 +53,8 @@ struct Run {
     /// The hosts that are shutting down. Each entry has the host, the latest time at which it exits, and how long it then stays down.
     endings: Vec<(HostIndex, u64, u64)>,
     healed_ms: u64,
+    /// While this is set, each acknowledged write must be on two nodes.
+    needs_two_copies: bool,
     /// The time at which the shard began to stall. A stall means that no primary serves, although all synchronous members of the shard are
     /// running.
     stalled_ms: Option<u64>,
@@ -61,25 +65,17 @@ struct Run {
 
 /// Runs the simulation with one seed. If a law is broken, returns an error with the trace of the run.
 pub fn run(seed: u64, counts: &mut Counts) -> Result<(), String> {
-    let mut run = Run::new(seed);
+    let mut run = Run::new(seed, None);
     run.run();
-    for (event, count) in &run.counts {
-        *counts.entry(event).or_default() += count;
-    }
-    let (is_lossless, files, trace) = (run.is_lossless, run.files, run.trace.join("\n"));
-    run.fault.map_or(Ok(()), |fault| {
-        Err(format!(
-            "{trace}\nseed {seed} (lossless: {is_lossless}, {files:?}): {fault}"
-        ))
-    })
+    run.outcome(seed, counts)
 }
 
 impl Run {
     /// Sets up one of two clusters: three nodes in one shard whose replicas vote, or a shard of two or three nodes plus two other
-    /// primaries.
-    fn new(seed: u64) -> Run {
+    /// primaries. With a node timeout in `recommended`, the shard has three nodes and lossless failover.
+    fn new(seed: u64, recommended: Option<u64>) -> Run {
         let config = Config {
-            node_timeout_ms: NODE_TIMEOUT_MS,
+            node_timeout_ms: recommended.unwrap_or(NODE_TIMEOUT_MS),
             require_full_coverage: false,
             // Otherwise a replica could leave the tested shard, and migrate to a primary that has no replica.
             allow_replica_migration: false,
@@ -91,7 +87,8 @@ impl Run {
         let (copies, others) = *[(3, 0), (3, 0), (2, 2), (3, 2)]
             .choose(rng)
             .expect("there are shapes");
-        let is_lossless = rng.random_bool(0.75);
+        let copies = recommended.map_or(copies, |_| 3);
+        let is_lossless = rng.random_bool(0.75) || recommended.is_some();
         let all_files = [
             Files::Always,
             Files::EverySecond,
@@ -122,11 +119,24 @@ impl Run {
             writes: Vec::new(),
             endings: Vec::new(),
             healed_ms: 0,
+            needs_two_copies: false,
             stalled_ms: None,
             trace: Vec::new(),
             counts: Counts::new(),
             fault: None,
         }
+    }
+
+    fn outcome(self, seed: u64, counts: &mut Counts) -> Result<(), String> {
+        for (event, count) in &self.counts {
+            *counts.entry(event).or_default() += count;
+        }
+        let (is_lossless, files, trace) = (self.is_lossless, self.files, self.trace.join("\n"));
+        self.fault.map_or(Ok(()), |fault| {
+            Err(format!(
+                "{trace}\nseed {seed} (lossless: {is_lossless}, {files:?}): {fault}"
+            ))
+        })
     }
 
     fn run(&mut self) {

@@ -58,6 +58,8 @@ pub(super) struct Store {
     /// The config epoch that the node had when it last ran.
     epoch: u64,
     pub is_paused: bool,
+    /// Until this time, a large value is on its way to this replica.
+    pub receives_until_ms: u64,
     link: Option<Link>,
     linked_ms: Option<u64>,
     /// The writes whose replies are held back until the replicas have acknowledged them. Each entry has the write, its ticket, and the
@@ -84,6 +86,20 @@ impl Run {
 
     fn history(&self, data: &Data) -> impl Iterator<Item = usize> {
         std::iter::successors(data.last_write, |write| self.writes[*write].before)
+    }
+
+    fn has_write(&self, host: HostIndex, write: usize) -> bool {
+        self.history(&self.stores[host].data)
+            .find(|other| *other <= write)
+            == Some(write)
+    }
+
+    pub(super) fn has_all_acknowledged(&self, host: HostIndex) -> bool {
+        let is_acknowledged = |write: &usize| self.writes[*write].is_acknowledged;
+        let own = self
+            .history(&self.stores[host].data)
+            .filter(is_acknowledged);
+        own.count() == (0..self.writes.len()).filter(is_acknowledged).count()
     }
 
     /// Returns the writes that the copy `of` has and the copy `within` lacks. Later writes have higher numbers.
@@ -187,7 +203,10 @@ impl Run {
     }
 
     pub(super) fn serve(&mut self, host: HostIndex) {
-        let Some(state) = self.running(host) else {
+        let Some(state) = self
+            .running(host)
+            .filter(|_| self.world.hosts[host].is_running())
+        else {
             return;
         };
         self.stores[host].epoch = state.my_claim().1;
@@ -312,6 +331,14 @@ impl Run {
                         self.writes[write].is_excused,
                     ) = (true, is_replaced);
                     self.count("acknowledged write");
+                    if self.needs_two_copies
+                        && (0..self.stores.len())
+                            .filter(|it| self.has_write(*it, write))
+                            .count()
+                            < 2
+                    {
+                        self.fail(format!("host {host} acknowledges a write that only it has"));
+                    }
                 }
                 Confirmation::Pending => self.stores[host].replies.push(reply),
                 Confirmation::Void => {}
@@ -348,7 +375,9 @@ impl Run {
         // With `appendfsync always`, a replica acknowledges only the writes that are in its files.
         gate.acknowledge(link.number, self.stores[host].data.position.end());
         self.gate(host).set_linked(link.term);
-        if self.world.rng.random_bool(0.7) {
+        if self.world.rng.random_bool(0.7)
+            && self.world.now_ms >= self.stores[host].receives_until_ms
+        {
             self.stores[host].data = self.stores[from].data.clone();
         }
         (self.stores[host].link, self.stores[host].linked_ms) =

@@ -11,13 +11,14 @@ pub(crate) use role::{become_replica_by_order, begin_again};
 use crate::command::request::Request;
 use crate::command::request::context::Context;
 use crate::command::request::spec::Flags;
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
 use crate::repl::{History, Link};
+use eagle_base::clock::steady_ms;
 
 /// Whether this replica is known to lack data that its primary has, so that it must not be promoted.
 pub(crate) fn lacks_data(node: &Node) -> bool {
     let has_nothing =
-        |link: &Link| link.data_age_ms(unix_ms()).is_none() && node.keyspace.is_empty();
+        |link: &Link| link.data_age_ms(steady_ms()).is_none() && node.keyspace.is_empty();
     History::is_incomplete(&node.keyspace)
         || node.is_damaged()
         || node.is_replacing_pool()
