@@ -10,8 +10,6 @@ compile_error!(
 #[cfg(not(target_os = "linux"))]
 compile_error!("EagleDB needs Linux. On another system, build and run it in a container");
 
-#[cfg(all(test, not(loom)))]
-mod alone;
 pub mod bits;
 #[cfg(not(loom))]
 pub mod pmem;

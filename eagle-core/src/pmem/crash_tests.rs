@@ -13,7 +13,7 @@ use super::{
     Offset, Pool, RingRecord, Savepoint, Sim, Site, Tx, check,
     sim::{FnMutPrefix, Image, Muted, Replay, Survivors},
 };
-use crate::alone::alone;
+use crate::pmem::tests_alone::alone;
 use crate::sync::pin;
 use std::{collections::HashSet, sync::atomic::Ordering};
 

@@ -79,6 +79,8 @@ mod superblock;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
+pub(crate) mod tests_alone;
+#[cfg(test)]
 mod trim_tests;
 mod tx;
 

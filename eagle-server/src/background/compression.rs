@@ -299,6 +299,7 @@ impl Job {
         if self.is_awaited {
             node.end_awaited_walk(self.traffic + self.own_traffic, walked.has_left_work);
         }
+        node.allow_expansion(true);
         self.ended_at = Instant::now();
         self.worker.give_back(&keyspace.pin());
         if self.aim == Some(Aim::Expand) && !keyspace.may_have_compressed() {

@@ -25,6 +25,9 @@ const PATIENCE_MS: u64 = 5000;
 /// If the compressor could not make room, writes do not wait for it again until 1/`NEWS_SHARE` of `maxmemory` has been written or freed.
 const NEWS_SHARE: u64 = 256;
 
+/// Between two walks of the compressor, writers may expand values into half of the free memory, and 1/`EXPANDED_SHARE` of `maxmemory`.
+const EXPANDED_SHARE: u64 = 32;
+
 /// The values of the directives for compression.
 #[derive(Clone, Copy)]
 pub(crate) struct Modes {
@@ -90,6 +93,19 @@ impl Node {
     #[inline]
     pub(crate) fn compresses_written(&self) -> bool {
         self.has_more_data_than(&self.services().compression.written_above)
+    }
+
+    /// Limits the bytes of compressed values that writers store plain. Only the end of a walk `renews` their allowance.
+    pub(crate) fn allow_expansion(&self, renews: bool) {
+        let room = match self.config.load().memory.maxmemory {
+            0 => u64::MAX,
+            limit => limit.saturating_sub(self.data_bytes()) / 2 + limit / EXPANDED_SHARE,
+        };
+        let pool = self.keyspace.headroom();
+        self.keyspace.allow_expansion(
+            room.min(pool.free.saturating_sub(pool.margin()) / 2),
+            renews,
+        );
     }
 
     /// The total number of bytes that have ever been allocated in the pool, plus those that have been freed.
@@ -194,11 +210,12 @@ impl Node {
     /// Applies the directives for compression, and returns the compressor's mode. Call this when a load of data has begun or
     /// ended, and periodically.
     ///
-    /// With `yes`, a write normally leaves compression to the background thread. It compresses its value at once in two
+    /// With `yes`, a write normally leaves compression to the background thread. It compresses its value at once in three
     /// cases:
     ///
     /// - During a load. The background thread does not run then, and the uncompressed values may not fit.
     /// - If the pool is larger than memory. The background thread rarely scans such a pool.
+    /// - If the pool is nearly full. The background thread needs free pages.
     pub(crate) fn follow_compression(&self) -> StringCompression {
         self.apply_compression(None)
     }
@@ -215,13 +232,18 @@ impl Node {
             .compress_collections(is_on(set.strings) && is_on(set.all));
         (self.keyspace)
             .compress_lists(set.list_depth * u32::from(is_on(mode)), mode != set.strings);
+        self.allow_expansion(false);
+        let pool_bytes = self.keyspace.headroom().ceiling / 4 * 3;
         self.keyspace.compress_at_once(match mode {
             StringCompression::All => AtOnce::All,
             StringCompression::Yes if self.loading.current().is_some() => AtOnce::Loaded,
-            StringCompression::Yes if self.keyspace.is_paging() => AtOnce::Shrinking,
+            StringCompression::Yes
+                if self.keyspace.is_paging() || self.keyspace.used_bytes() > pool_bytes =>
+            {
+                AtOnce::Shrinking
+            }
             _ => AtOnce::Nothing,
         });
-        let pool_bytes = self.keyspace.headroom().ceiling / 4 * 3;
         let limit = self.config.load().memory.maxmemory;
         let maxmemory = match limit {
             0 => pool_bytes,

@@ -110,6 +110,63 @@ fn a_backlog_that_fits_compressed_is_not_refused() {
 }
 
 #[test]
+fn changes_that_add_nothing_evict_little() {
+    const COUNT: u64 = 24_000;
+    let lines = |line: fn(u64) -> String| {
+        Vec::from_iter(
+            (0..COUNT).map(|number| Vec::from_iter(line(number).split(' ').map(str::to_owned))),
+        )
+    };
+    let ids = (0..COUNT)
+        .step_by(5)
+        .map(|number| format!("{}-1", number + 3));
+    let requeue = [
+        "EVAL",
+        "while redis.call('RPOPLPUSH', 'list', 'retry') do end",
+        "0",
+    ];
+    let hashes = lines(|number| format!("HSET h{number} state new job {}", record(0, number)));
+    let [list, stream] = ["list", "stream"]
+        .map(|kind| Vec::from_iter((0..COUNT).map(|number| addition(kind, number))));
+    for (fill, changes) in [
+        (
+            &stream,
+            lines(|number| format!("XDEL stream {}-1", 5 * number + 3)),
+        ),
+        (
+            &stream,
+            vec![Vec::from_iter(
+                ["XDEL", "stream"].map(str::to_owned).into_iter().chain(ids),
+            )],
+        ),
+        (&list, lines(|_| "RPOPLPUSH list retry".to_owned())),
+        (&list, vec![requeue.map(str::to_owned).to_vec()]),
+        (&hashes, lines(|number| format!("HDEL h{number} state"))),
+    ] {
+        let server = launch("yes")
+            .option("maxmemory", "8mb")
+            .option("maxmemory-policy", "noeviction")
+            .start();
+        let mut client = server.client();
+        fill.chunks(200).for_each(|batch| client.run_all(batch));
+        wait_figure(&mut client, "compression_saved_bytes", |bytes| {
+            bytes > 8_000_000
+        });
+        // The thread could otherwise repair the growth in time.
+        call(&mut client, "DEBUG PAUSE-CRON 1").assert_ok();
+        call(&mut client, "CONFIG SET maxmemory-policy allkeys-lru").assert_ok();
+        changes.chunks(200).for_each(|batch| client.run_all(batch));
+        call(&mut client, "SET last 1").assert_ok();
+        assert_eq!(
+            number(&mut client, "evicted_keys"),
+            0,
+            "{:?}",
+            &changes[0][..2]
+        );
+    }
+}
+
+#[test]
 fn a_depth_compresses_only_lists() {
     let server = Launch::eagledb().start();
     let mut client = server.client();

@@ -368,6 +368,19 @@ fn data_of_another_kind_get_another_dictionary() {
 }
 
 #[test]
+fn more_kinds_of_data_than_dictionaries_all_shrink() {
+    const COUNT: u64 = 7000;
+    let server = launch("yes").start();
+    let mut client = server.client();
+    for kind in 0..11 {
+        write(&mut client, kind, kind * COUNT..(kind + 1) * COUNT);
+        wait_figure(&mut client, "compression_saved_bytes", |bytes| {
+            bytes > (kind + 1) * COUNT * 300
+        });
+    }
+}
+
+#[test]
 fn a_damaged_copy_of_a_dictionary_costs_no_key() {
     let mut server = launch("all").start();
     write(&mut server.client(), 0, 0..200);

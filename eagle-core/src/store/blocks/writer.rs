@@ -45,6 +45,8 @@ pub(in crate::store) struct WriterState<'a> {
     pub(in crate::store) has_dictionary_words: bool,
     /// The total size in bytes of the compressed values that this transaction has decompressed in order to change them.
     pub(in crate::store) expanded_bytes: u64,
+    /// The plain bytes of the elements that this transaction has popped from compressed chunks. It may push them to another list.
+    pub(in crate::store) popped_bytes: u64,
 }
 
 impl<'a> WriterState<'a> {
@@ -57,6 +59,7 @@ impl<'a> WriterState<'a> {
             later: false,
             has_dictionary_words: false,
             expanded_bytes: 0,
+            popped_bytes: 0,
         }
     }
 }

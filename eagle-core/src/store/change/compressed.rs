@@ -42,8 +42,36 @@ impl<'a> Change<'_, 'a> {
     /// The same for the collection that is about to be written to `place`.
     #[inline]
     pub(in crate::store) fn compresses_collection(&self, place: &Place<'_>) -> bool {
+        let is_shrunk =
+            |here: &FoundEntry| here.blob.is_compressed_collection() || here.blob.is_dense();
         self.compressing(Content::Packed, place.live().is_none())
             .is_some()
+            || place.here.as_ref().is_some_and(is_shrunk) && self.keeps_compressed(Content::Packed)
+    }
+
+    /// Whether writers have expanded so much that such content must stay compressed when it is changed or moved.
+    #[inline]
+    pub(in crate::store) fn keeps_compressed(&self, content: Content) -> bool {
+        let (compression, state) = (&self.keyspace.compression, &self.writer.state);
+        compression.is_spent_with(state.expanded_bytes + state.popped_bytes)
+            && compression.takes(content)
+    }
+
+    /// Like [`Change::compressing`], for a change of a part of a chunk.
+    pub(in crate::store) fn compressing_changed(
+        &self,
+        content: Content,
+        is_compressed: bool,
+    ) -> Option<&'a Keyspace> {
+        let is_kept = is_compressed && self.keeps_compressed(content);
+        self.compressing(content, false)
+            .or(is_kept.then_some(self.keyspace))
+    }
+
+    /// Whether the chunks that a push or an append closes are compressed at once.
+    #[inline]
+    pub(in crate::store) fn compresses_closed(&self, content: Content) -> bool {
+        self.compressing(content, true).is_some() || self.keeps_compressed(content)
     }
 
     /// Returns the keyspace, to compress with, if such content is compressed as it is written.

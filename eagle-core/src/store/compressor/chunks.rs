@@ -127,7 +127,7 @@ impl Compressor {
             (visit.next, looks) = (chunk.last.checked_add(1), looks + 1);
             let name = Refused::place(&visit.key, chunk.at + chunk.plain_bytes as u64);
             let is_wanted = match chunk.compressed {
-                Some(old) => walk.wants_again(old.number(), || self.refused.has(name)),
+                Some(old) => walk.wants_again(old, || self.refused.has(name)),
                 None if walk.aim == Aim::Compress
                     && keyspace.compression.takes(value.content())
                     && !self.refused.has(name) =>

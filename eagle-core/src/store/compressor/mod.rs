@@ -18,8 +18,10 @@ use std::time::Duration;
 use super::blocks::{Blob, Reader};
 use super::dash::layout::Record;
 use super::dash::walk;
+use super::encoding::compressed::Compressed;
 use super::entry::Encoding;
 use super::keyspace::compression::CompressionCounts;
+use super::keyspace::training::Misfits;
 use super::keyspace::{Keyspace, Worker};
 use super::locks::Access;
 use super::root::DICTIONARIES;
@@ -106,6 +108,7 @@ struct Walk {
     /// walk compresses its values again without it, so that its number can be reused.
     current: u8,
     leaving: Option<u8>,
+    misfits: Misfits,
     /// A writer has kept the last attempt from reading the next bucket without a lock.
     meets_writer: bool,
     /// The work on the keys of the last bucket.
@@ -306,6 +309,7 @@ impl Compressor {
         let mut walk = Walk {
             aim,
             current,
+            misfits: keyspace.take_misfits(),
             ..Walk::default()
         };
         let Some(users) = self.users else {
@@ -336,9 +340,9 @@ impl Compressor {
     ) -> bool {
         let reader = &view.reader();
         let is_refused = || self.refused.has(Refused::place_of(reader, blob));
-        match (walk.aim, blob.dictionary(reader)) {
-            (aim, Some(_)) if blob.is_dense() => aim == Aim::Expand,
-            (_, Some(number)) => walk.wants_again(number, is_refused),
+        match (walk.aim, blob.compressed(reader)) {
+            (aim, _) if blob.is_dense() => aim == Aim::Expand,
+            (_, Some(value)) => walk.wants_again(value, is_refused),
             (Aim::Count | Aim::Expand, None) => false,
             (Aim::Compress, None) => {
                 if !may_shrink(view.keyspace(), reader, blob) || is_refused() {
@@ -404,13 +408,13 @@ impl Walk {
         Some(records)
     }
 
-    /// Whether the walk should rewrite a value or chunk that was compressed with the dictionary `number`.
-    fn wants_again(&self, number: u8, is_refused: impl FnOnce() -> bool) -> bool {
-        match (self.aim, number) {
+    /// Whether the walk should rewrite a compressed value or chunk.
+    fn wants_again(&self, value: Compressed<'_>, is_refused: impl FnOnce() -> bool) -> bool {
+        match (self.aim, value.number()) {
             (Aim::Count, _) => false,
             (Aim::Expand, _) => true,
             (Aim::Compress, 0) => self.current != 0 && !is_refused(),
-            (Aim::Compress, _) => self.leaving == Some(number),
+            (Aim::Compress, number) => self.leaving == Some(number) || self.misfits.has(value),
         }
     }
 

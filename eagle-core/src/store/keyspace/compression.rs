@@ -4,7 +4,9 @@
 use parking_lot::Mutex;
 use std::cell::Cell;
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{
+    AtomicBool, AtomicI64, AtomicU8, AtomicU16, AtomicU32, AtomicU64, Ordering::Relaxed,
+};
 
 use super::Keyspace;
 use super::training::Training;
@@ -57,6 +59,7 @@ pub(in crate::store) struct Compression {
     list_depth: AtomicU32,
     /// With [`AtOnce::Loaded`], values are compressed once the pool has this many bytes in use.
     loaded_above: AtomicU64,
+    allowance: Allowance,
     pub(in crate::store) dictionaries: Dictionaries,
     /// One bit for each dictionary number, and bit 0 for "no dictionary". A set bit means that the compressor's current walk may have
     /// missed a string that uses this dictionary.
@@ -67,6 +70,23 @@ pub(in crate::store) struct Compression {
     /// A sample of the reads of compressed strings, by database and key.
     pub(in crate::store) reads: Box<Mutex<Reads>>,
     pub(in crate::store) counts: Mutex<CompressionCounts>,
+}
+
+/// The bytes that writers may still expand until the compressor's next walk ends. Once they are spent, a compressed value stays compressed
+/// when it is changed. Otherwise a burst of small changes, even of deletions, could double the data and evict most keys.
+struct Allowance {
+    bytes: Box<AtomicI64>,
+    /// Many writers read this flag, and few write it.
+    is_spent: AtomicBool,
+}
+
+impl Default for Allowance {
+    fn default() -> Allowance {
+        Allowance {
+            bytes: Box::new(AtomicI64::new(i64::MAX)),
+            is_spent: AtomicBool::new(false),
+        }
+    }
 }
 
 type Reads = HashMap<(u8, Vec<u8>), u32>;
@@ -140,6 +160,28 @@ impl Compression {
         self.at_once.load(Relaxed) == at_once as u8
     }
 
+    /// Takes the bytes that a transaction has expanded from the [`Allowance`].
+    #[inline]
+    pub(in crate::store) fn spend(&self, bytes: u64) {
+        let Allowance {
+            bytes: left,
+            is_spent,
+        } = &self.allowance;
+        if bytes > 0
+            && left.fetch_sub(bytes as i64, Relaxed) <= bytes as i64
+            && !is_spent.load(Relaxed)
+        {
+            is_spent.store(true, Relaxed);
+        }
+    }
+
+    /// Whether the [`Allowance`] is spent, with the `bytes` of a running transaction.
+    #[inline]
+    pub(in crate::store) fn is_spent_with(&self, bytes: u64) -> bool {
+        self.allowance.is_spent.load(Relaxed)
+            || bytes > 0 && self.allowance.bytes.load(Relaxed) <= bytes as i64
+    }
+
     /// Records that a value with these dictionaries was stored at a new place. The compressor's current walk may already have passed that
     /// place, so the dictionaries must count as used.
     pub(in crate::store) fn note_placed(&self, DictionarySet(bits): DictionarySet) {
@@ -194,6 +236,21 @@ impl Keyspace {
     pub fn compress_lists(&self, depth: u32, alone: bool) {
         self.compression.list_depth.store(depth, Relaxed);
         self.compression.spares_strings.store(alone, Relaxed);
+    }
+
+    /// Lets writers store at most `bytes` of compressed values plain from now on. Unless it `renews` their allowance, it only lowers it.
+    #[doc(hidden)]
+    pub fn allow_expansion(&self, bytes: u64, renews: bool) {
+        let (allowance, bytes) = (
+            &self.compression.allowance,
+            i64::try_from(bytes).unwrap_or(i64::MAX),
+        );
+        if renews {
+            allowance.bytes.store(bytes, Relaxed);
+            allowance.is_spent.store(false, Relaxed);
+        } else {
+            allowance.bytes.fetch_min(bytes, Relaxed);
+        }
     }
 
     /// With [`AtOnce::Loaded`], leaves values plain until the pool has `bytes` in use.

@@ -22,7 +22,7 @@ mod settings;
 pub(super) mod snapshots;
 pub(super) mod tags;
 pub(super) mod totals;
-mod training;
+pub(super) mod training;
 mod trash;
 pub(super) mod uncounted;
 

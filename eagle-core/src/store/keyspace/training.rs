@@ -2,11 +2,15 @@
 //!
 //! A dictionary is trained on samples, which are consecutive strings that were compressed. After each training, sampling pauses. The length
 //! of a pause is measured in bytes of compressed strings, and each pause is twice as long as the previous one. A pause ends early if
-//! strings shrink much less than they did at its start, because this means that the kind of data has changed.
+//! strings shrink much less than the samples did, because this means that the kind of data has changed.
+//!
+//! Each training also gets some samples of the earlier ones. So the current dictionary can take over the values of a retired one, and kinds
+//! of data that alternate end up in one dictionary.
 
 use super::Keyspace;
 use crate::store::blocks::Reader;
-use crate::store::encoding::compressed::{Dictionary, compress};
+use crate::store::encoding::compressed::{Compressed, Dictionary, compress};
+use crate::store::root::DICTIONARIES;
 
 const SAMPLES_BYTES: usize = 1 << 20;
 /// The total size of the samples for the first dictionary, in the test mode that compresses all strings. It is small, so that short tests
@@ -17,10 +21,13 @@ const SAMPLE_BYTES_MAX: usize = 4096;
 /// One in this many samples is held back from training, and is used to evaluate the dictionary.
 const JUDGES_ONE_IN: usize = 8;
 
+/// The most bytes of samples that are kept from earlier trainings.
+const KEPT_BYTES_MAX: usize = 384 << 10;
+
 /// A pause between two trainings is divided into windows. One window ends when this many bytes have been compressed.
-const WINDOW_BYTES: usize = 2 << 20;
-const FIRST_PAUSE_WINDOWS: u32 = 16;
-const PAUSE_WINDOWS_MAX: u32 = 512;
+const WINDOW_BYTES: usize = 1 << 20;
+const FIRST_PAUSE_WINDOWS: u32 = 32;
+const PAUSE_WINDOWS_MAX: u32 = 1024;
 
 #[derive(Default)]
 pub(super) struct Training {
@@ -30,12 +37,26 @@ pub(super) struct Training {
     /// `stored_bytes` is the compressed size of the strings in the current window.
     plain_bytes: usize,
     stored_bytes: usize,
-    /// The compressed size of the strings in the first window of the pause, as a percentage of their uncompressed size.
+    /// The compressed size of the last samples, as a percentage of their uncompressed size.
     usual_percent: Option<usize>,
     pause_windows: u32,
     windows_left: u32,
     /// The number of flushes (such as FLUSHALL) so far. It is used to discard a dictionary whose samples were taken before a flush.
     flushes: u64,
+    kept: Vec<Vec<u8>>,
+    misfits: Misfits,
+}
+
+/// Values that were compressed after the kind of data had changed, but before a dictionary for them was ready. For each dictionary, it has the
+/// percentage of their plain size from which its values count as such.
+#[derive(Clone, Copy, Default)]
+pub(in crate::store) struct Misfits([Option<usize>; DICTIONARIES as usize + 1]);
+
+impl Misfits {
+    pub(in crate::store) fn has(&self, value: Compressed<'_>) -> bool {
+        let percent = self.0.get(usize::from(value.number())).copied().flatten();
+        percent.is_some_and(|percent| 100 * value.0.len() >= percent * value.len() as usize)
+    }
 }
 
 impl Training {
@@ -78,6 +99,7 @@ impl Training {
             pause_windows,
             windows_left: pause_windows,
             flushes: self.flushes,
+            misfits: self.misfits,
             ..Training::default()
         };
         self.is_ready.then(|| std::mem::replace(self, next))
@@ -88,38 +110,82 @@ impl Training {
 pub(in crate::store) struct Trained {
     bytes: Vec<u8>,
     flushes: u64,
+    /// The dictionary that it replaces, and the percentage for [`Misfits`], if that dictionary did much worse.
+    misfits: Option<(u8, usize)>,
+}
+
+/// Leaves out samples at even distances, until the rest are few enough to be kept.
+fn thinned(mut samples: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
+    while samples.iter().map(Vec::len).sum::<usize>() > KEPT_BYTES_MAX {
+        let mut turns = (0..8).cycle();
+        samples.retain(|_| turns.next() != Some(0));
+    }
+    samples
 }
 
 impl Keyspace {
     /// Trains a dictionary if enough samples are ready. Training takes about a tenth of a second. Returns the new dictionary only if it
     /// saves a tenth more than the current dictionary does.
     pub(in crate::store) fn train(&self) -> Option<Trained> {
+        // Without a free number, the samples wait until the compressor has retired a dictionary.
+        if !self.compression.training.lock().is_ready
+            || self.dictionaries(&self.reader(&self.pin())).len() == usize::from(DICTIONARIES)
+        {
+            return None;
+        }
         let Training {
-            samples, flushes, ..
+            samples,
+            flushes,
+            mut kept,
+            ..
         } = self.compression.training.lock().take()?;
         let groups = || samples.chunks(JUDGES_ONE_IN);
-        let taught = groups().flat_map(|group| &group[1..]).map(Vec::as_slice);
-        let new = Dictionary::train(&Vec::from_iter(taught))?;
+        // zstd learns from the first three quarters of the samples only.
+        let taught = kept.iter().chain(groups().flat_map(|group| &group[1..]));
+        let new = Dictionary::train(&Vec::from_iter(taught.map(Vec::as_slice)));
         let bytes_with = |dictionary: Option<&Dictionary>| -> Option<usize> {
             groups()
                 .map(|group| Some(compress(&group[0], 0, dictionary)?.len()))
                 .sum()
         };
-        let (after, guard) = (bytes_with(Some(&new))?, self.pin());
+        let (after, guard) = (bytes_with(new.as_ref())?, self.pin());
         let reader = self.reader(&guard);
-        let before = reader.with_dictionary(self.current_dictionary(&reader), bytes_with)?;
-        (after < before - before / 10).then_some(Trained {
-            bytes: new.bytes,
+        let current = self.current_dictionary(&reader);
+        let before = reader.with_dictionary(current, bytes_with)?;
+        let new = new.filter(|_| after < before - before / 10);
+        let percent = |bytes| 100 * bytes / groups().map(|group| group[0].len()).sum::<usize>();
+        if new.is_some() {
+            kept.extend(groups().map(|group| group[0].clone()));
+        }
+        let mut training = self.compression.training.lock();
+        if training.flushes == flushes {
+            training.usual_percent = Some(percent(if new.is_some() { after } else { before }));
+            training.kept = thinned(kept);
+        }
+        let much_less = before - before / 4;
+        Some(Trained {
+            bytes: new?.bytes,
             flushes,
+            misfits: (after < much_less).then(|| (current, percent(much_less))),
         })
+    }
+
+    /// Returns the misfits that have arisen since the last call.
+    pub(in crate::store) fn take_misfits(&self) -> Misfits {
+        std::mem::take(&mut self.compression.training.lock().misfits)
     }
 
     /// Makes a trained dictionary the current one. The caller must hold the lock of at least one slot.
     pub(in crate::store) fn adopt(&self, reader: &Reader<'_>, trained: &Trained) {
         let is_valid = self.compression.training.lock().flushes == trained.flushes;
-        if is_valid && self.add_dictionary(reader, &trained.bytes).is_err() {
-            let mut training = self.compression.training.lock();
+        let Some(added) = is_valid.then(|| self.add_dictionary(reader, &trained.bytes)) else {
+            return;
+        };
+        let mut training = self.compression.training.lock();
+        if added.is_err() {
             training.windows_left = training.windows_left.min(FIRST_PAUSE_WINDOWS);
+        } else if let Some((number, percent)) = trained.misfits {
+            training.misfits.0[usize::from(number)] = Some(percent);
         }
     }
 

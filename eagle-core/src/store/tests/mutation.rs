@@ -29,10 +29,10 @@ use super::crash::{NOW_MS, holds_after};
 use super::defrag_inside::move_all;
 use super::model::{Model, Op, exec, open};
 use super::mutation_scenarios::scenarios;
-use crate::alone::alone;
 use crate::pmem::Sim;
 use crate::pmem::check::free_ranges;
 use crate::pmem::sim::{FnMutPrefix, Image, Muted, Part, Place, Survivors};
+use crate::pmem::tests_alone::alone;
 
 /// Fences right behind a step that was left out, and fences at the end of the work, before which a crash is tried.
 const FENCES_BEHIND: usize = 14;

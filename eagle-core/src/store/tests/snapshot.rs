@@ -474,7 +474,7 @@ fn an_unfinished_key_is_finished_before_it_changes() {
 /// A thread that waited pinned would keep the long transaction that has the lock from reusing its blocks.
 #[test]
 fn a_snapshot_that_waits_for_a_slot_lets_grace_periods_end() {
-    crate::alone::alone(
+    crate::pmem::tests_alone::alone(
         "store::tests::snapshot::a_snapshot_that_waits_for_a_slot_lets_grace_periods_end",
         end_grace_periods_beside_a_snapshot,
     );

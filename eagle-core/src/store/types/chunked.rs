@@ -186,7 +186,7 @@ impl Chunked {
 }
 
 impl Change<'_, '_> {
-    /// Compresses the chunks at `positions`, which this change has written or closed. Call it only if [`Change::compressing`] says so.
+    /// Compresses the chunks at `positions`, which this change has written or closed. Call it only if they should be compressed at once.
     #[inline(never)]
     pub(in crate::store) fn compress_written_chunks(
         &mut self,

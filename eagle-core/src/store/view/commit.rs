@@ -44,10 +44,18 @@ impl<'a> View<'a> {
         match (&mut self.state, record) {
             (
                 Some(WriterState {
-                    tx, odd, pending, ..
+                    tx,
+                    odd,
+                    pending,
+                    expanded_bytes,
+                    popped_bytes,
+                    ..
                 }),
                 record,
             ) => {
+                self.keyspace
+                    .compression
+                    .spend(*expanded_bytes + *popped_bytes);
                 if self.stays_closed && odd.is_empty() {
                     self.locks.write_all(odd);
                 }
@@ -91,7 +99,7 @@ impl<'a> View<'a> {
     pub fn renew(&mut self, locks: Locks<'a>) {
         assert!(!self.locks.any(), "the view has ended");
         if let Some(state) = &mut self.state {
-            (state.later, state.expanded_bytes) = (false, 0);
+            (state.later, state.expanded_bytes, state.popped_bytes) = (false, 0, 0);
             state.tx.use_reserve(false);
             self.start = Some(state.tx.savepoint());
         }

@@ -65,6 +65,18 @@ impl Footprint {
         let value = match &key.value {
             AnyValue::Redis(value) => of_value(value),
             AnyValue::Produced(image, _) => of_value(&Value::Stream(image.clone())),
+            AnyValue::Module(value)
+                if value.of.codec.name == "ReJSON-RL"
+                    && COMPRESSED_COLLECTION_BYTES.contains(&value.bytes) =>
+            {
+                let mut shrinking = 0;
+                value.visit_fields(|text, _| shrinking += shrinkage.add([text].into_iter()));
+                Footprint {
+                    shrinking,
+                    not_shrinking: COMPRESSED_VALUE_BYTES,
+                    ..data(allocated(value.bytes))
+                }
+            }
             AnyValue::Module(value) => data(allocated(value.bytes)),
         };
         let expiry = key.expires_at_ms.map_or(0, |_| EXPIRY_BYTES);

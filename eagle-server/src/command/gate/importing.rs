@@ -102,6 +102,9 @@ fn admit(
         ));
     }
     if entry.has(Flags::DENYOOM) && !has_room(batch) {
+        if thread.node.awaits_compressor() {
+            return Ok(None);
+        }
         return Err("Ran out of memory (OOM) during slot import".to_owned());
     }
     Ok(Some(entry))

@@ -43,7 +43,7 @@ impl Change<'_, '_> {
                 let len = large.len(&reader) + elements.len() as u64;
                 let limits = self.keyspace.settings().list_limits();
                 large.push(&mut self.writer, elements, end, &limits)?;
-                if self.compressing(Content::ListChunk, true).is_some() {
+                if self.compresses_closed(Content::ListChunk) {
                     // With the element that was outermost before, whose chunk may have gone into the tree.
                     let (count, last) = (elements.len() as u128, u128::from(len - 1));
                     self.compress_written_chunks(
@@ -109,7 +109,7 @@ impl Change<'_, '_> {
             && chunk.len() as u64 > count
         {
             let chunk = match chunk.is_compressed() {
-                true => self.expand_popped(large, chunk)?,
+                true => self.expand_popped(large, chunk, count)?,
                 false => chunk,
             };
             // This is one store, and the length of the list is not needed.
@@ -128,6 +128,13 @@ impl Change<'_, '_> {
         }
         let total = self.len_of(&form);
         let count = count.min(total);
+        if let ListForm::Large(large) = form
+            && let Some(chunk) = large
+                .outermost_chunk(&self.writer, end)
+                .filter(Chunk::is_compressed)
+        {
+            self.note_popped(&chunk, count);
+        }
         let start = match end {
             End::Head => count,
             End::Tail => 0,
@@ -148,14 +155,26 @@ impl Change<'_, '_> {
     /// Expands the compressed chunk at an end for the pops that will follow, and returns the chunk. It stays compressed if memory is
     /// short, and in the later changes of a transaction, which could expand any number of chunks.
     #[cold]
-    fn expand_popped(&mut self, large: Large, chunk: Chunk) -> Result<Chunk, StoreError> {
+    fn expand_popped(
+        &mut self,
+        large: Large,
+        chunk: Chunk,
+        count: u64,
+    ) -> Result<Chunk, StoreError> {
         if self.writer.state.later || self.compresses_at_once(false) {
+            self.note_popped(&chunk, count);
             return Ok(chunk);
         }
+        self.note_popped(&chunk, chunk.len() as u64);
         match chunk.copy_plain(&mut self.writer) {
             Ok(copy) => large.adopt_end(&mut self.writer, &chunk, copy),
             Err(_) => Ok(chunk),
         }
+    }
+
+    /// Counts `count` elements like those of a compressed chunk.
+    fn note_popped(&mut self, chunk: &Chunk, count: u64) {
+        self.writer.state.popped_bytes += count * (chunk.run_bytes() / chunk.len().max(1)) as u64;
     }
 
     fn len_of(&self, form: &ListForm<'_>) -> u64 {
@@ -278,7 +297,8 @@ impl Change<'_, '_> {
                 let (before, after) = run.around(gone, spot.chunk.len());
                 let len = spot.chunk.len() - removed + 1;
                 let bytes = before.byte_len() + run::element_bytes(value) + after.byte_len();
-                let compressing = self.compressing(Content::ListChunk, false);
+                let compressing =
+                    self.compressing_changed(Content::ListChunk, spot.chunk.is_compressed());
                 if compressing.is_none() {
                     Large::note_expanded(&mut self.writer, &spot.chunk);
                 }
@@ -389,7 +409,6 @@ impl Change<'_, '_> {
         changed.sort_unstable_by_key(|(start, _)| std::cmp::Reverse(*start));
         // Storing many chunks plain could take several times the list's memory.
         let (are_many, keyspace) = (changed.len() > EXPANDED_CHUNKS_MAX, self.keyspace);
-        let at_once = self.compressing(Content::ListChunk, false);
         for (start, kept) in changed {
             let reader = self.writer.reader();
             if let Some(spot) = large.locate(&reader, start) {
@@ -397,6 +416,8 @@ impl Change<'_, '_> {
                     true => vec![kept],
                     false => Piece::all_of(ElementRun::new(&kept.bytes), &limits),
                 };
+                let at_once =
+                    self.compressing_changed(Content::ListChunk, spot.chunk.is_compressed());
                 let compressing =
                     at_once.or((are_many && spot.chunk.is_compressed()).then_some(keyspace));
                 if compressing.is_none() {

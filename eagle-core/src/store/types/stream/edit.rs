@@ -126,7 +126,7 @@ impl<'a> StreamEdit<'_, '_, 'a> {
         debug_assert!(id > stream.last_id());
         let len = stream.len();
         let before = self.append(id, fields)?;
-        if self.change.compressing(Content::Packed, true).is_some() {
+        if self.change.compresses_closed(Content::Packed) {
             self.compress_nodes(before, id)?;
         }
         let added = stream.entries_added().wrapping_add(1);
@@ -260,8 +260,14 @@ impl<'a> StreamEdit<'_, '_, 'a> {
         let room = writer.pool.usable_size(Offset::from_raw(node.at));
         let (state, body) = node.without(&entry);
         let copy = NodeHead { state, ..head }.write(writer, (&[&body], false), room)?;
+        let (expanded_bytes, compressing) = (
+            self.change.writer.state.expanded_bytes,
+            self.change
+                .compressing_changed(Content::Packed, head.is_compressed()),
+        );
         self.replace_by_plain(&head, copy)?;
-        if self.change.compressing(Content::Packed, false).is_some() {
+        if compressing.is_some() {
+            self.change.writer.state.expanded_bytes = expanded_bytes;
             self.compress_nodes(head.first, head.first)?;
         }
         Ok(true)

@@ -124,20 +124,21 @@ pub fn lack_of_room(
     let peer = &mut target.peer;
     let (info, pool) = (peer.info()?, peer.section("pool")?);
     let needed = needed_bytes(peer, &target.slots, stored)?;
+    let longest = stored
+        .contents()
+        .map(|contents| contents.value_bytes_max)
+        .max()
+        .unwrap_or(0);
     let mut rooms = Vec::new();
     if let limit @ 1.. = info.number("maxmemory") {
         // A value is in the query buffer while it is restored, and a backlog for replicas fills up.
-        let longest = stored
-            .contents()
-            .map(|contents| contents.value_bytes_max)
-            .max();
         let backlog = info.number("repl_backlog_active") * info.number("repl_backlog_size");
         let own = info.number(if is_emptied {
             "used_memory_startup"
         } else {
             "used_memory"
         });
-        let taken = own + backlog + longest.unwrap_or(0) + BUFFER_BYTES;
+        let taken = own + backlog + longest + BUFFER_BYTES;
         rooms.push(("maxmemory", limit.saturating_sub(taken)));
     }
     if !pool.text("pool_free_bytes").is_empty() {
@@ -150,8 +151,15 @@ pub fn lack_of_room(
     }
     let lacking = rooms.into_iter().find(|(_, room)| *room < needed);
     Ok(lacking.map(|(limit, room)| {
+        let beside = match limit == "maxmemory" && longest > BUFFER_BYTES {
+            true => format!(
+                " beside the longest value, which takes {} more while it arrives",
+                human_bytes(longest)
+            ),
+            false => String::new(),
+        };
         format!(
-            "the keys for {} need about {}, and {limit} there leaves {}",
+            "the keys for {} need about {}, and {limit} there leaves {}{beside}",
             peer.address,
             human_bytes(needed),
             human_bytes(room)
