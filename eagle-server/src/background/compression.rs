@@ -46,6 +46,10 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_PER_KEY_US: u64 = 20;
 const BUSY_PAUSE_FACTOR: u32 = 8;
 
+/// After a new dictionary, so many passes follow without a pause if they have work. They compress the values that have waited for it, and
+/// retire an old dictionary to make room for the next one.
+const HURRIED_WALKS: u32 = 3;
+
 /// The period over which reads of compressed values are counted. Values with many reads in a period are then kept uncompressed for a
 /// while, up to a fixed share of the data.
 const READS_PERIOD: Duration = Duration::from_secs(1);
@@ -149,6 +153,9 @@ struct Job {
     /// Writes have waited for the present pass since its start.
     is_awaited: bool,
     doublings: u32,
+    /// The number of dictionaries when the job last looked, and how many passes may still follow without a pause.
+    dictionaries: u64,
+    hurried_walks: u32,
     reads_at: Instant,
     hot_at: Instant,
 }
@@ -169,6 +176,8 @@ impl Job {
             has_work: false,
             is_awaited: false,
             doublings: 0,
+            dictionaries: node.keyspace.compression_counts().dictionaries,
+            hurried_walks: 0,
             reads_at: now,
             hot_at: now,
         }
@@ -218,7 +227,12 @@ impl Job {
         let is_busy = aim == Aim::Compress && self.latest_traffic.1.elapsed() < PAUSE_MIN / 2;
         let pause = (PAUSE_MIN + Duration::from_micros(per_key_us * key_count(keyspace)))
             * if is_busy { BUSY_PAUSE_FACTOR } else { 1 };
+        let dictionaries = keyspace.compression_counts().dictionaries;
+        if std::mem::replace(&mut self.dictionaries, dictionaries) < dictionaries && !is_paged {
+            (self.hurried_walks, self.has_work) = (HURRIED_WALKS, true);
+        }
         self.aim != Some(aim)
+            || self.hurried_walks > 0 && self.has_work
             || traffic >= self.traffic + self.own_traffic + much
             || self.ended_at.elapsed() >= pause
                 && (self.has_work || traffic != self.traffic && !is_paged)
@@ -235,6 +249,7 @@ impl Job {
             } else if !self.is_due(node, aim) {
                 return false;
             }
+            self.hurried_walks = self.hurried_walks.saturating_sub(1);
             self.cause = node
                 .pool_traffic()
                 .saturating_sub(self.traffic + self.own_traffic);

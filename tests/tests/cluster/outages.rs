@@ -8,7 +8,7 @@ use eagledb_tests::damage::reboot;
 use eagledb_tests::preset::Preset;
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::seeds::Seeds;
-use eagledb_tests::{Client, Launch, Reply, Server, admin, binary, wait_for, wait_until};
+use eagledb_tests::{Client, Cluster, Launch, Reply, Server, admin, binary, wait_for, wait_until};
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
@@ -139,6 +139,64 @@ fn a_successor_that_loses_power_after_a_handover_returns_with_its_writes() {
     cut_power(&mut site.nodes[1], None);
     site.nodes[..2].iter_mut().for_each(Server::start);
     site.assert_returns_with("after");
+}
+
+#[test]
+fn clocks_that_step_back_do_not_delay_a_failover() {
+    let site = Site::three_nodes();
+    site.write("kept");
+    for node in &site.nodes[1..] {
+        node.client()
+            .call(&["DEBUG", "STEP-CLOCK", "-6000000"])
+            .assert_ok();
+    }
+    site.nodes[0].signal(Signal::STOP);
+    let value = wait_for("a replica to take over", LONG, || {
+        site.nodes[1..]
+            .iter()
+            .find_map(|node| call(node.port(), &["GET", "bar"]))
+    });
+    assert_eq!(value.text(), "kept");
+}
+
+#[test]
+fn a_primary_that_wakes_from_a_long_pause_takes_no_write_without_a_majority() {
+    let cluster = Cluster::create(vec![Preset::Cache.launch(); 3]).detecting_failures();
+    let [paused, others @ ..] = &cluster.nodes[..] else {
+        unreachable!()
+    };
+    serve(paused, &["SET", "bar", "old"]);
+    let mut client = paused.client();
+    paused.signal(Signal::STOP);
+    wait_until("the others to notice", LONG, || {
+        others[0].client().cluster_info("cluster_slots_fail") != "0"
+    });
+    others.iter().for_each(|node| node.signal(Signal::STOP));
+    client.send(&["SET", "bar", "new"]).unwrap();
+    client.flush().unwrap();
+    paused.signal(Signal::CONT);
+    let reply = client.receive_within(LONG).unwrap();
+    assert!(reply.expect_error().starts_with("CLUSTERDOWN"));
+    others.iter().for_each(|node| node.signal(Signal::CONT));
+    assert_eq!(served(paused, &["GET", "bar"]).text(), "old");
+}
+
+#[test]
+fn fewer_copies_than_configured_are_a_warning() {
+    let mut site = Site::three_nodes();
+    for finding in ["replica_lost", "shard_without_replica"] {
+        let id = site
+            .nodes
+            .pop()
+            .unwrap()
+            .client()
+            .call(&["CLUSTER", "MYID"])
+            .text();
+        site.nodes
+            .iter()
+            .for_each(|node| drop(call(node.port(), &["CLUSTER", "FORGET", &id])));
+        wait_until(finding, LONG, || health(&site.nodes[0]).contains(finding));
+    }
 }
 
 #[test]

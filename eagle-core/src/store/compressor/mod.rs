@@ -309,7 +309,7 @@ impl Compressor {
         let mut walk = Walk {
             aim,
             current,
-            misfits: keyspace.take_misfits(),
+            misfits: keyspace.misfits(),
             ..Walk::default()
         };
         let Some(users) = self.users else {
@@ -414,7 +414,9 @@ impl Walk {
             (Aim::Count, _) => false,
             (Aim::Expand, _) => true,
             (Aim::Compress, 0) => self.current != 0 && !is_refused(),
-            (Aim::Compress, number) => self.leaving == Some(number) || self.misfits.has(value),
+            (Aim::Compress, number) => {
+                self.leaving == Some(number) || self.misfits.has(value) && !is_refused()
+            }
         }
     }
 

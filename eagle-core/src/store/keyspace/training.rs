@@ -170,9 +170,9 @@ impl Keyspace {
         })
     }
 
-    /// Returns the misfits that have arisen since the last call.
-    pub(in crate::store) fn take_misfits(&self) -> Misfits {
-        std::mem::take(&mut self.compression.training.lock().misfits)
+    /// The values that each new dictionary should try again.
+    pub(in crate::store) fn misfits(&self) -> Misfits {
+        self.compression.training.lock().misfits
     }
 
     /// Makes a trained dictionary the current one. The caller must hold the lock of at least one slot.
@@ -184,7 +184,10 @@ impl Keyspace {
         let mut training = self.compression.training.lock();
         if added.is_err() {
             training.windows_left = training.windows_left.min(FIRST_PAUSE_WINDOWS);
-        } else if let Some((number, percent)) = trained.misfits {
+            return;
+        }
+        training.misfits.0[usize::from(self.current_dictionary(reader))] = None;
+        if let Some((number, percent)) = trained.misfits {
             training.misfits.0[usize::from(number)] = Some(percent);
         }
     }

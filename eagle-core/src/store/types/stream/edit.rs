@@ -259,17 +259,23 @@ impl<'a> StreamEdit<'_, '_, 'a> {
         }
         let room = writer.pool.usable_size(Offset::from_raw(node.at));
         let (state, body) = node.without(&entry);
-        let copy = NodeHead { state, ..head }.write(writer, (&[&body], false), room)?;
-        let (expanded_bytes, compressing) = (
-            self.change.writer.state.expanded_bytes,
-            self.change
-                .compressing_changed(Content::Packed, head.is_compressed()),
-        );
-        self.replace_by_plain(&head, copy)?;
-        if compressing.is_some() {
-            self.change.writer.state.expanded_bytes = expanded_bytes;
-            self.compress_nodes(head.first, head.first)?;
-        }
+        let compressing = self
+            .change
+            .compressing_changed(Content::Packed, head.is_compressed());
+        let stored =
+            compressing.and_then(|_| self.change.compress((&body, Content::Packed), body.len()));
+        let (new, writer) = (NodeHead { state, ..head }, &mut self.change.writer);
+        let Some(stored) = stored else {
+            let copy = new.write(writer, (&[&body], false), room)?;
+            return self.replace_by_plain(&head, copy).map(|()| true);
+        };
+        // In a full pool, only blocks of the old size may be free: earlier deletions have freed them.
+        let body = (&[&stored[..]][..], true);
+        let copy = new
+            .write(writer, body, 0)
+            .or_else(|_| new.write(writer, body, room))?;
+        nodes.replace(writer, head.first, copy)?;
+        writer.free(head.at)?;
         Ok(true)
     }
 
