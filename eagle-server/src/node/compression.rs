@@ -24,6 +24,7 @@ const PATIENCE_MS: u64 = 5000;
 
 /// If the compressor could not make room, writes do not wait for it again until 1/`NEWS_SHARE` of `maxmemory` has been written or freed.
 const NEWS_SHARE: u64 = 256;
+const NEWS_BYTES_MIN: u64 = 4096;
 
 /// Between two walks of the compressor, writers may expand values into half of the free memory, and 1/`EXPANDED_SHARE` of `maxmemory`.
 const EXPANDED_SHARE: u64 = 32;
@@ -177,9 +178,10 @@ impl Node {
             if has_left_work && self.uptime_ms() < state.awaited_until_ms.load(Relaxed) {
                 return;
             }
-            state
-                .spent_until_bytes
-                .store(traffic + maxmemory / NEWS_SHARE, Relaxed);
+            state.spent_until_bytes.store(
+                traffic + NEWS_BYTES_MIN.max(maxmemory / NEWS_SHARE),
+                Relaxed,
+            );
         }
         state.awaited_until_ms.store(0, Relaxed);
     }

@@ -264,7 +264,9 @@ fn who_waits_for_a_key_finds_it_as_it_is_then() {
             client
                 .call(&["SET", "{a}brief", "1", "PX", "1"])
                 .assert_ok();
-            busy.send(&["EVAL", BRIEF_WORK, "1", "{a}end"])
+            // The script must outlast the key, which may live for two milliseconds.
+            let work = format!("for i = 1, 5000000 do end {BRIEF_WORK}");
+            busy.send(&["EVAL", &work, "1", "{a}end"])
                 .expect("the server reads");
             busy.flush().expect("the server reads");
             sleep(Duration::from_micros(500));

@@ -110,6 +110,13 @@ fn a_backlog_that_fits_compressed_is_not_refused() {
 }
 
 #[test]
+fn a_write_stops_waiting_for_a_compressor_that_has_nothing_to_do() {
+    let server = launch("yes").option("maxmemory", "1").start();
+    let refusal = call(&mut server.client(), "SET key value").expect_error();
+    assert!(refusal.starts_with("OOM"), "{refusal}");
+}
+
+#[test]
 fn changes_that_add_nothing_evict_little() {
     const COUNT: u64 = 24_000;
     let lines = |line: fn(u64) -> String| {

@@ -15,7 +15,7 @@ use crate::store::keyspace::Keyspace;
 use crate::store::member_table::MemberTable;
 use crate::store::root::{self, ARRAY_BYTES};
 use crate::store::types::hash::flat;
-use crate::store::types::stream::{StreamNode, entry::stream_bytes};
+use crate::store::types::stream::entry::stream_bytes;
 use crate::store::types::zset::dense;
 use crate::store::types::{self, Type};
 use crate::store::view::View;
@@ -133,7 +133,7 @@ impl View<'_> {
         let apart = match blob.plain_encoding() {
             Encoding::Quicklist => self.list(db, key).ok()?.map(|list| list.plain_bytes()),
             Encoding::Stream => (self.stream(db, key).ok()?)
-                .map(|stream| stream_bytes(&stream, samples, StreamNode::bytes)),
+                .map(|stream| stream_bytes(&stream, samples, |node| node.state.used)),
             _ => blob.is_dense().then(|| dense::large_bytes(&reader, &blob)),
         };
         if let Some(bytes) = apart {

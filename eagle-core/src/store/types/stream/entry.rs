@@ -1,6 +1,7 @@
 //! The entry of streams in the table of types.
 
-use super::{StreamNode, StreamRef, defrag, discard};
+use super::node::NodeHead;
+use super::{StreamId, StreamRef, defrag, discard};
 use crate::store::entry::{Kind, TypeCode, ValueType};
 use crate::store::types::Type;
 
@@ -15,7 +16,7 @@ pub(in crate::store) const TYPE: Type = Type {
     len: |reader, blob| super::len(reader, blob.value_word(reader)),
     bytes: |reader, blob, samples| {
         let stream = StreamRef::new(*reader, blob.value_word(reader));
-        stream_bytes(&stream, samples, |node| node.head.stored_bytes() as u64)
+        stream_bytes(&stream, samples, NodeHead::stored_bytes)
     },
     copy: |change, blob| change.copied_stream(blob),
     check: |checker, blob| checker.stream(blob),
@@ -29,10 +30,10 @@ pub(in crate::store) const TYPE: Type = Type {
 
 /// About how many bytes a stream takes in addition to its entry: its nodes, by the mean of the first `samples`, its
 /// groups and its remembered messages.
-pub(in crate::store) fn stream_bytes<'a>(
-    stream: &StreamRef<'a>,
+pub(in crate::store) fn stream_bytes(
+    stream: &StreamRef<'_>,
     samples: usize,
-    node_bytes: fn(&StreamNode<'a>) -> u64,
+    node_bytes: fn(&NodeHead) -> usize,
 ) -> u64 {
     /// Bytes of a node's entry in the tree; of the headers of a stream, a group and a consumer; and of a pending
     /// entry, which is in two trees.
@@ -44,8 +45,8 @@ pub(in crate::store) fn stream_bytes<'a>(
     /// Bytes of a remembered message, which is in three trees, without its producer and name.
     const MESSAGE_BYTES: u64 = 88;
     let (mut bytes, mut sampled) = (0u64, 0u64);
-    for node in stream.iter_nodes().take(samples) {
-        bytes += node_bytes(&node) + PLACE_BYTES;
+    for node in stream.heads_from(StreamId::MIN).take(samples) {
+        bytes += node_bytes(&node) as u64 + PLACE_BYTES;
         sampled += 1;
     }
     let total = u128::from(bytes) * u128::from(stream.node_count());

@@ -44,7 +44,7 @@ impl NodeImage {
 
     /// A node of a stream that is there.
     pub fn copy_of(node: &StreamNode<'_>) -> NodeImage {
-        NodeImage(NodeDraft::copy_of(&node.node()))
+        NodeImage(NodeDraft::copy_of(node.node()))
     }
 
     /// Appends an entry, whose id is higher than those before it and not below the node's. `fields` are names and
@@ -295,8 +295,8 @@ impl Change<'_, '_> {
         let reader = self.writer.reader();
         let stream = StreamRef::new(reader, blob.value_word(&reader));
         let mut nodes = Build::<ById>::default();
-        for node in stream.iter_nodes() {
-            let (a, b) = (node.id().ms, node.head.copy(&mut self.writer)?);
+        for node in stream.heads_from(StreamId::MIN) {
+            let (a, b) = (node.first.ms, node.copy(&mut self.writer)?);
             nodes.push(&mut self.writer, LeafEntry { a, b })?;
         }
         let header = StreamImage::without_nodes(&stream).write_with(

@@ -88,12 +88,20 @@ impl<'a> StreamRef<'a> {
     /// The nodes whose [id](StreamNode::id) is `from` or higher, first to last.
     pub fn nodes_from(&self, from: StreamId) -> impl Iterator<Item = StreamNode<'a>> + use<'a> {
         let reader = self.reader;
+        self.heads_from(from)
+            .map(move |head| StreamNode(head.open(&reader)))
+    }
+
+    /// The ids of all nodes. Unlike [`StreamRef::iter_nodes`], it expands no compressed node.
+    #[doc(hidden)]
+    pub fn node_ids(&self) -> impl Iterator<Item = StreamId> + use<'a> {
+        self.heads_from(StreamId::MIN).map(|head| head.first)
+    }
+
+    pub(super) fn heads_from(&self, from: StreamId) -> impl Iterator<Item = NodeHead> + use<'a> {
+        let reader = self.reader;
         let mut walk = self.nodes().from(&reader, from);
-        std::iter::from_fn(move || {
-            let at = walk.next(&reader)?;
-            let head = NodeHead::read(&reader, at);
-            Some(StreamNode { reader, head })
-        })
+        std::iter::from_fn(move || Some(NodeHead::read(&reader, walk.next(&reader)?)))
     }
 
     /// The entries from `from` to `to`, first to last.
@@ -244,39 +252,36 @@ fn shown<'a>(entry: &NodeEntry<'a>) -> StreamEntry<'a> {
 
 /// A node of a stream: entries that are stored together, deleted ones included.
 #[derive(Clone, Copy)]
-pub struct StreamNode<'a> {
-    reader: Reader<'a>,
-    pub(super) head: NodeHead,
-}
+pub struct StreamNode<'a>(Node<'a>);
 
 impl<'a> StreamNode<'a> {
-    pub(super) fn node(&self) -> Node<'a> {
-        self.head.open(&self.reader)
+    pub(super) fn node(&self) -> &Node<'a> {
+        &self.0
     }
 
     /// The id that the node goes by: of the first entry it was made for.
     pub fn id(&self) -> StreamId {
-        self.head.first
+        self.0.first
     }
 
     /// Entries that live, and that are deleted.
     pub fn counts(&self) -> (u32, u32) {
-        (self.head.state.live, self.head.state.deleted)
+        (self.0.state.live, self.0.state.deleted)
     }
 
     /// Bytes that are used of the node's block, when it is not compressed.
     pub fn bytes(&self) -> u64 {
-        self.head.state.used as u64
+        self.0.state.used as u64
     }
 
     /// The field names that entries share.
     pub fn names(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
-        self.node().names()
+        self.0.names()
     }
 
     /// All entries.
     pub fn entries(&self) -> impl Iterator<Item = NodeEntry<'a>> + use<'a> {
-        self.node().entries()
+        self.0.entries()
     }
 }
 

@@ -85,13 +85,16 @@ fn digest(
     key: &[u8],
     _: &Manners,
 ) -> Result<(), StoreError> {
-    for node in view
-        .stream(db, key)?
-        .iter()
-        .flat_map(|stream| stream.iter_nodes())
-    {
+    let Some(stream) = view.stream(db, key)? else {
+        return Ok(());
+    };
+    for id in stream.node_ids() {
         let mix = || {
-            for entry in node.entries().filter(|entry| !entry.deleted) {
+            let entries = stream
+                .nodes_from(id)
+                .take(1)
+                .flat_map(|node| node.entries());
+            for entry in entries.filter(|entry| !entry.deleted) {
                 digest.mix(format!("{}.{}", entry.id.ms, entry.id.seq).as_bytes());
                 for (name, value) in entry.fields {
                     digest.mix(name);

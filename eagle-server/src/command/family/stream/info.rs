@@ -178,10 +178,7 @@ fn stream(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     out.bulk("radix-tree-keys");
     out.integer(stream.node_count() as i64);
     out.bulk("radix-tree-nodes");
-    let ids: Vec<[u8; 16]> = stream
-        .iter_nodes()
-        .map(|node| node.id().to_be_bytes())
-        .collect();
+    let ids: Vec<[u8; 16]> = stream.node_ids().map(|id| id.to_be_bytes()).collect();
     out.integer(radix_nodes(&ids, 0) as i64);
     for (name, id) in [
         ("last-generated-id", stream.last_id()),

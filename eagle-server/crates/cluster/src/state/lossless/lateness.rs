@@ -124,7 +124,9 @@ impl ClusterState {
         lateness.blamed_ticks = replica.behind_ticks.min(lateness.blamed_ticks + 1);
         lateness.idle_ticks =
             u64::from(!has_advanced) * lateness.blamed_ticks.min(lateness.idle_ticks + 1);
-        lateness.answer_ticks = lateness.answer_ticks.saturating_sub(1);
+        // The timeout may have been lowered.
+        lateness.answer_ticks = (lateness.answer_ticks.saturating_sub(1))
+            .min(self.lossless.settings.timeout_ms / TICK_MS);
     }
 
     pub(super) fn is_late(&self, replica: &Replica) -> bool {

@@ -274,13 +274,15 @@ fn a_replica_repeats_only_a_new_failure_that_it_has_seen_itself() {
         bench.now_ms += 10 * T;
     };
     assert_eq!(stand(after_pause_with_the_mark), (true, false));
-    let after_restart = |bench: &mut Bench| {
-        fail_primary(bench);
-        bench.restart(bench.now_ms);
-        bench.pass(100, &[0, 2]);
-        refuse_connections(bench);
-    };
-    assert_eq!(stand(after_restart), (false, false));
+
+    // A mark from the last run starts no election.
+    let mut bench = replica();
+    fail_primary(&mut bench);
+    bench.restart(bench.now_ms);
+    bench.pass(100, &[0, 2]);
+    refuse_connections(&mut bench);
+    copy_up_to(&mut bench, 5);
+    assert!(!sent(&bench.pass(T, &[0, 2])).contains(&Body::AuthRequest));
 }
 
 /// Whether a replica whose data is that old takes part in elections.

@@ -90,13 +90,21 @@ fn a_failed_voter_that_answers_is_believed_after_two_timeouts() {
     );
 }
 
+/// Lets `b` connect again, and gossip that `a` has this flag.
+fn report_after_restart(bench: &mut Bench, flag: NodeFlags) {
+    bench.peers[1].inbound = bench
+        .state
+        .on_accept(ip("10.9.9.9"), ip("10.0.0.1"), bench.now_ms);
+    bench.gossip(1, about(b'a', NodeFlags::PRIMARY | flag));
+}
+
 #[test]
 fn a_failure_from_the_last_run_is_a_suspicion_that_ends_with_the_first_answer() {
     let mut bench = three_voters();
     bench.say(0, &Body::Fail(id(b'a')));
     bench.restart(0);
     bench.pass(100, &[1]);
-    bench.gossip(1, about(b'a', NodeFlags::PRIMARY | NodeFlags::PFAIL));
+    report_after_restart(&mut bench, NodeFlags::PFAIL);
     assert!(
         bench.flags(b'a').contains(NodeFlags::PFAIL),
         "two old suspicions are no quorum"
@@ -118,14 +126,14 @@ fn the_node_timeout_or_another_node_confirms_a_failure_from_the_last_run() {
         bench.say(0, &Body::Fail(id(b'a')));
         bench.restart(0);
         bench.pass(pause_ms, &[1]);
-        bench.gossip(1, about(b'a', NodeFlags::PRIMARY | flag));
+        report_after_restart(&mut bench, flag);
         assert!(bench.flags(b'a').contains(NodeFlags::FAIL));
     }
 }
 
 #[test]
 fn a_primary_that_wakes_from_a_long_pause_doubts_until_a_majority_answers() {
-    let mut bench = three_voters();
+    let mut bench = Bench::new(&[header(b'a', 2, 100..200), header(b'b', 3, 200..16384)]);
     bench.pass(3000, &[0, 1]);
     assert_eq!(bench.state.doubts_from_ms(), bench.now_ms + T);
     bench.now_ms += T;
