@@ -12,7 +12,7 @@ use eagle_core::resp::Protocol;
 use eagle_metrics::Counter;
 use parking_lot::{Mutex, RwLock};
 use socket2::SockRef;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Shutdown, SocketAddr};
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::sync::Arc;
@@ -100,8 +100,6 @@ pub struct ClientInfo {
     is_node: AtomicBool,
     /// True while the node presents itself to this client as a single server. See [`ClientInfo::sees_single_server`].
     sees_single_server: AtomicBool,
-    /// The connection does not count toward `maxclients`.
-    is_uncounted: AtomicBool,
     killed: AtomicBool,
     /// A second handle on a replica's socket: see [`ClientInfo::hang_up_when_killed`].
     line: Mutex<Option<OwnedFd>>,
@@ -217,7 +215,6 @@ impl ClientInfo {
             follows_slots: AtomicBool::new(false),
             is_node: AtomicBool::new(false),
             sees_single_server: AtomicBool::new(false),
-            is_uncounted: AtomicBool::new(false),
             killed: AtomicBool::new(false),
             line: Mutex::default(),
             outbox: Outbox::default(),
@@ -288,10 +285,6 @@ impl ClientInfo {
 
     pub(crate) fn hide_cluster(&self, is_hidden: bool) {
         self.sees_single_server.store(is_hidden, RELAXED);
-    }
-
-    pub(crate) fn stop_counting(&self) {
-        self.is_uncounted.store(true, RELAXED);
     }
 
     pub fn name(&self) -> String {
@@ -575,6 +568,8 @@ impl ClientFilter {
 #[derive(Default)]
 pub struct Registry {
     clients: RwLock<BTreeMap<u64, Arc<ClientInfo>>>,
+    /// The ids of the connections that do not count toward `maxclients`, and of some that are gone. Lock it after `clients`.
+    uncounted: Mutex<BTreeSet<u64>>,
     last_id: AtomicU64,
     /// Clients closed because they did not read their replies (INFO `client_output_buffer_limit_disconnections`).
     pub output_limit_disconnections: AtomicU64,
@@ -596,7 +591,7 @@ impl Registry {
     /// Adds a client unless `clients_max` are connected already.
     pub fn insert(&self, client: Arc<ClientInfo>, clients_max: usize) -> bool {
         let mut clients = self.clients.write();
-        let is_counted = |client: &&Arc<ClientInfo>| !client.is_uncounted.load(RELAXED);
+        let is_counted = |client: &&Arc<ClientInfo>| !self.uncounted.lock().contains(&client.id);
         // Clients that have disconnected make room, even if their threads have not noticed yet.
         let fits = clients.len() < clients_max || {
             let all: Vec<_> = clients.values().filter(is_counted).cloned().collect();
@@ -630,7 +625,13 @@ impl Registry {
 
     /// The connections that do not count toward `maxclients`.
     pub(crate) fn uncounted(&self) -> usize {
-        self.sum(|client| client.is_uncounted.load(RELAXED).into())
+        let (clients, mut uncounted) = (self.clients.read(), self.uncounted.lock());
+        uncounted.retain(|id| clients.contains_key(id));
+        uncounted.len()
+    }
+
+    pub(crate) fn stop_counting(&self, id: u64) {
+        self.uncounted.lock().insert(id);
     }
 
     pub fn is_empty(&self) -> bool {

@@ -69,7 +69,7 @@ fn welcome_node(cx: &Context<'_>) {
         let uncounted = cx.node.clients.uncounted() + 1;
         // This node opens about as many connections as it accepts.
         if uncounted <= UNCOUNTED_MAX && allow_more_descriptors(&cx.config, 2 * uncounted as u64) {
-            client.stop_counting();
+            cx.node.clients.stop_counting(client.id);
         }
     }
 }
