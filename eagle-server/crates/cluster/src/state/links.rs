@@ -4,7 +4,7 @@
 //! host that drops all packets still starts the node's timeout, although the connection never opens.
 
 use super::effect::{Effect, LinkId};
-use super::node::NodeKey;
+use super::node::{Node, NodeKey};
 use super::open::ClusterState;
 use super::profile::{SENDS_ONLY_OWN_EVENTS, TAKES_DETAILS};
 use super::rounds::Tally;
@@ -185,9 +185,21 @@ impl ClusterState {
     /// Sends one message to all nodes with a link, except those in handshake.
     pub(super) fn broadcast(&mut self, flags: MessageFlags, body: &Body) {
         let frame = self.frame(flags, body);
-        for link in self.settled_links() {
+        let mut links = self.settled_links();
+        // The other messages may arrive twice.
+        if !matches!(body, Body::Publish { .. }) {
+            links.extend(self.nodes.values().filter_map(|node| self.detour(node)));
+        }
+        for link in links {
             self.send_frame(link, frame.clone());
         }
+    }
+
+    /// The inbound link of an EagleDB node whose outbound link does not answer. A firewall may block the connections in one direction.
+    pub(super) fn detour(&self, node: &Node) -> Option<LinkId> {
+        const PONG_WAIT_MS: u64 = 250;
+        let is_overdue = (1..self.now_ms.saturating_sub(PONG_WAIT_MS)).contains(&node.ping_sent_ms);
+        node.inbound.filter(|_| is_overdue && !node.is_foreign())
     }
 
     /// Sends a published message to the nodes whose clients may subscribe to it: all nodes, or those of this node's

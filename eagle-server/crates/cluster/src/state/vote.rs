@@ -33,7 +33,8 @@ impl ClusterState {
             }
         };
         // Without a link, the vote could not be delivered, but would be used up for this epoch.
-        let Some(link) = self.node(candidate).outbound else {
+        let node = self.node(candidate);
+        let Some(link) = self.detour(node).and(node.last_link).or(node.outbound) else {
             return;
         };
         self.node_mut(primary).voted_ms = self.now_ms;

@@ -46,7 +46,7 @@ impl Node {
     }
 
     /// Whether it is known not to support lossless failover.
-    pub(super) fn is_foreign(&self) -> bool {
+    pub(in crate::state) fn is_foreign(&self) -> bool {
         self.marks.is_some() && !self.has_mark(Marks::SUPPORTS)
     }
 

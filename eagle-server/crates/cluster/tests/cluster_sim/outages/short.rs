@@ -2,7 +2,7 @@
 //!
 //! 1. No write is acknowledged with one copy.
 //! 2. After the loss of any one node, at any instant, the shard serves again by itself with every acknowledged write.
-//! 3. The shard serves behind a firewall that blocks one direction of a node's bus connections for good.
+//! 3. The shard serves behind a firewall that blocks one direction of a node's bus connections for good, also if a node is then lost.
 
 use super::{Counts, Run, STEP_MS};
 use crate::world::HostIndex;
@@ -51,7 +51,7 @@ pub fn run(seed: u64, counts: &mut Counts) -> Result<(), String> {
                 &format!("====== firewall for good: {:?}", run.world.firewall),
             );
             run.run_for(3 * NODE_TIMEOUT_MS);
-            None
+            run.lose_a_node_behind_the_firewall()
         }
     };
     run.await_service(lost);
@@ -133,6 +133,19 @@ impl Run {
         self.run_for(span_ms.saturating_sub(at_ms));
         self.heal(Some(lost).filter(|_| is_silent));
         lost
+    }
+
+    /// Ends a node in half of the runs in which all three have the data.
+    fn lose_a_node_behind_the_firewall(&mut self) -> Option<HostIndex> {
+        let is_whole = |host| self.has_all_acknowledged(host);
+        let lost = ((0..COPIES).all(is_whole) && self.world.rng.random_bool(0.5))
+            .then(|| self.any_host())?;
+        self.note(lost, "====== lost");
+        (self.needs_two_copies, self.healed_ms) = (false, u64::MAX);
+        self.world.hosts[lost].side = 2;
+        self.world.crash(lost, FOR_GOOD_MS);
+        self.count("lost node behind a firewall");
+        Some(lost)
     }
 
     fn await_service(&mut self, lost: Option<HostIndex>) {
