@@ -84,10 +84,15 @@ impl ClusterState {
     }
 
     fn ping_all(&mut self, ids: BTreeSet<NodeId>) {
-        for id in ids {
-            if let Some(link) = self.lookup(&id).and_then(|key| self.node(key).outbound) {
-                self.ping_again(link);
-            }
+        let nodes = ids
+            .iter()
+            .filter_map(|id| self.lookup(id))
+            .map(|key| self.node(key));
+        let links = nodes
+            .flat_map(|node| [node.outbound, self.detour(node)])
+            .flatten();
+        for link in Vec::from_iter(links) {
+            self.ping_again(link);
         }
     }
 
