@@ -29,7 +29,7 @@ use crate::node::Node;
 use crate::node::quiet::Level;
 use crate::node::spare_time::SpareTime;
 use crate::session::{ClientInfo, Turns};
-use eagle_base::clock::unix_ms;
+use eagle_base::clock::{steady_ms, unix_ms};
 use eagle_base::config::Config;
 use eagle_base::process::affinity::Work;
 use eagle_base::process::descriptors;
@@ -69,7 +69,7 @@ async fn look_after_clients(node: Arc<Node>, workers: Arc<Pool>) {
                 if node.cron_paused.load(Ordering::Relaxed) {
                     continue;
                 }
-                let now_ms = unix_ms();
+                let now_ms = steady_ms();
                 let clients = turns.next(&node.clients);
                 close_idle(&node, &clients, now_ms);
                 look_after_memory(&node, &clients, now_ms);
@@ -179,7 +179,9 @@ fn sample(node: &Node, now_ms: u64) {
         .key_samples
         .tick(&node.tap, counters[0], now_ms);
     let peak = node.used_peak.note(node.keyspace.counted_bytes());
-    node.services().later_counts.note_peak(peak, now_ms / 1000);
+    node.services()
+        .later_counts
+        .note_peak(peak, unix_ms() / 1000);
 }
 
 /// Keys to check in one step of active expiry.

@@ -5,7 +5,7 @@
 use crate::command::saving;
 use crate::node::Node;
 use crate::opening::failure_note;
-use eagle_base::clock::unix_ms;
+use eagle_base::clock::steady_ms;
 use eagle_base::progress;
 use eagle_core::pmem::{DiskState, MediumKind, Rewrite};
 use eagle_core::text::human_bytes::human_bytes;
@@ -143,7 +143,7 @@ impl Watcher<'_> {
             return;
         }
         let paging = &self.node.paging;
-        paging.read_failed_at_ms.store(unix_ms(), Relaxed);
+        paging.read_failed_at_ms.store(steady_ms(), Relaxed);
         if (self.read_error_logged_at).is_none_or(|at| at.elapsed() >= READ_ERROR_PERIOD) {
             self.read_error_logged_at = Some(Instant::now());
             tracing::error!(

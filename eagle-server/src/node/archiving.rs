@@ -107,7 +107,7 @@ impl Node {
         let cluster = self.cluster.as_deref();
         // A primary that may have been replaced must not get ahead of its successor's offset.
         let is_served = cluster.is_none_or(|cluster| cluster.topology().is_ok());
-        if is_served && self.keeps_stream() && !self.holds_own_writes(unix_ms()) {
+        if is_served && self.keeps_stream() && !self.holds_own_writes() {
             self.archiving().marks.while_idle(&self.keyspace, cluster);
         }
     }

@@ -29,6 +29,7 @@ use crate::session::{
 use crate::tracking::{Addressee, Delivery, Tracking, TurnChanges};
 use bytes::Bytes;
 use eagle_acl::Acl;
+use eagle_base::clock::steady_ms;
 pub use eagle_base::clock::{ExpiryClock, unix_ms};
 use eagle_base::config::kind::Secret;
 use eagle_base::config::{Added, Config, Live, Snapshot};
@@ -282,9 +283,9 @@ impl Node {
     }
 
     /// Whether the writes that no client asks for must wait, such as expiry and eviction.
-    pub(crate) fn holds_own_writes(&self, now_ms: u64) -> bool {
+    pub(crate) fn holds_own_writes(&self) -> bool {
         // In this order, since the pause of a failover ends after the demotion.
-        self.pause.current(now_ms).is_some()
+        self.pause.present().is_some()
             || self.may_lack_writes()
             || self.is_demoted()
             || self.is_damaged()
@@ -311,9 +312,9 @@ impl Node {
     /// Whether expired keys stay in the keyspace for now, though no client sees them: while clients are paused, on
     /// a replica, whose primary sends the deletions, and in `import-mode` and `standby-mode`, where a client does; and
     /// while the disk has no room for changes.
-    pub fn keeps_expired(&self, now_ms: u64) -> bool {
+    pub fn keeps_expired(&self, _now_ms: u64) -> bool {
         self.following.is_replica()
-            || self.holds_own_writes(now_ms)
+            || self.holds_own_writes()
             || self.config.load().memory.import_mode
             || self.is_standby()
             || self.keyspace.disk().lacks_room()
@@ -337,8 +338,9 @@ impl Node {
     }
 
     /// Notes that a write has failed because the pool cannot grow. Logs it at most every 30 s, as clients keep trying.
-    pub fn tell_of_full_pool(&self, lack: Lack, now_ms: u64) {
+    pub fn tell_of_full_pool(&self, lack: Lack, _now_ms: u64) {
         const PERIOD_MS: u64 = 30_000;
+        let now_ms = steady_ms();
         let before_ms = self.pool_full_at_ms.load(Ordering::Relaxed);
         if now_ms.saturating_sub(before_ms) >= PERIOD_MS
             && self.pool_full_at_ms.swap(now_ms, Ordering::Relaxed) == before_ms

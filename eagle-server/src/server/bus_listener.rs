@@ -5,7 +5,6 @@ use crate::node::Node;
 use crate::repl::{HandoverPhase, LinkPhase, Recast};
 use crate::session::{PauseMode, PausedBy};
 use eagle_base::clock::steady_ms;
-use eagle_base::clock::unix_ms;
 use eagle_base::config::special::PrimaryAddress;
 use eagle_cluster as cluster;
 use eagle_core::store::Access;
@@ -60,7 +59,7 @@ impl cluster::Listener for ClientsOf {
         let link = node.following.link();
         // Only count the write pause of CLUSTER FAILOVER. The command FAILOVER uses the same kind of pause, but does not involve the
         // cluster bus.
-        let is_paused = node.pause.is_asked_by(PausedBy::Failover, unix_ms())
+        let is_paused = node.pause.is_asked_by(PausedBy::Failover, steady_ms())
             && node.failover.phase() == HandoverPhase::None;
         let mut turn = node.services().turns.failover.lock();
         if !is_paused {
@@ -108,10 +107,10 @@ impl cluster::Listener for ClientsOf {
             match until_ms {
                 Some(until_ms) => {
                     let (by, mode) = (PausedBy::Failover, PauseMode::Write);
-                    if !node.pause.is_asked_by(by, unix_ms()) {
+                    if !node.pause.is_asked_by(by, steady_ms()) {
                         self.is_pause_marked.store(false, Relaxed);
                     }
-                    node.pause.start(by, until_ms, mode, unix_ms());
+                    node.pause.start(by, until_ms, mode, steady_ms());
                     self.mark_pause(&node);
                 }
                 None => node.pause.end(PausedBy::Failover),

@@ -41,7 +41,7 @@ use crate::node::shutdown::SIGNALS;
 use crate::opening;
 use crate::server::service_manager::ServiceManager;
 use eagle_acl::{Acl, Declaration};
-use eagle_base::clock::unix_ms;
+use eagle_base::clock::steady_s;
 use eagle_base::config::Added;
 use eagle_base::config::file::Startup;
 use eagle_base::config::topic::PubsubDefault;
@@ -249,10 +249,10 @@ fn run_node(
     tracing::warn!("Server initialized");
     opening::settle_place(&config)?;
     let is_repair = repair.is_some();
-    let opened = match opening::open(&config.settings(), repair) {
+    let opened = match opening::open(&config, repair) {
         Err(cause) if is_repair => {
             failures = note_failure(failures, &cause);
-            opening::open(&config.settings(), None)?
+            opening::open(&config, None)?
         }
         opened => opened?,
     };
@@ -289,6 +289,9 @@ fn run_node(
     if opened.is_saved {
         command::own_files::note_snapshot(&node, &settings, 0);
     }
+    if let Some(version) = opened.kept_version {
+        node.services().files.keep_version(version);
+    }
     if let Some(shm) = opened.shm {
         node.services().shm_pool.get_or_init(|| shm);
     }
@@ -298,7 +301,7 @@ fn run_node(
     if let Some(signals) = signals {
         node.shutdown.obey(signals);
     }
-    node.saving.begin_at(unix_ms() / 1000);
+    node.saving.begin_at(steady_s());
     scripting::load_libraries(&node);
     command::health::measure_anew(&node);
     // This is the only place that sets it.
@@ -322,7 +325,7 @@ fn run_node(
     let serving = serve_until_shutdown(
         &node,
         listeners,
-        opened.source,
+        (opened.source, opened.superseded),
         running.as_mut(),
         service_manager,
     );

@@ -1,8 +1,8 @@
 //! Pauses, as by CLIENT PAUSE: clients wait until a given time, or until the pause is ended early.
 //!
-//! Several pauses may be in force at once, one for each [`PausedBy`], and the hold of a backup.
+//! Several pauses may be in force at once, one for each [`PausedBy`], and the hold of a backup. All times are those of [`steady_ms`].
 
-use eagle_base::clock::unix_ms;
+use eagle_base::clock::steady_ms;
 use parking_lot::Mutex;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -131,12 +131,9 @@ impl Pause {
         let was_in_force = pauses[HOLD]
             .take()
             .is_some_and(|(end_ms, _)| end_ms > now_ms);
-        // A writer that misses the end waits only briefly if no pause is recorded, so forget those that have run out.
-        for pause in pauses.iter_mut() {
-            pause.take_if(|(end_ms, _)| *end_ms <= now_ms);
-        }
-        self.publish(&pauses);
         drop((pauses, holder));
+        // A writer that misses the end waits only briefly if no pause is recorded.
+        self.forget_ended(now_ms);
         self.ended.notify_waiters();
         was_in_force.then(|| since.elapsed())
     }
@@ -163,6 +160,27 @@ impl Pause {
         self.in_force(now_ms)
     }
 
+    /// The pause that is in force now. This reads the clock only while there is a pause.
+    #[inline]
+    pub(crate) fn present(&self) -> Option<(u64, PauseMode)> {
+        if self.until_ms.load(Ordering::Acquire) == 0 {
+            return None;
+        }
+        self.forget_ended(steady_ms())
+    }
+
+    /// Forgets the pauses that have run out, and returns the pause in force.
+    #[cold]
+    fn forget_ended(&self, now_ms: u64) -> Option<(u64, PauseMode)> {
+        let mut pauses = self.pauses.lock();
+        for pause in pauses.iter_mut() {
+            pause.take_if(|(end_ms, _)| *end_ms <= now_ms);
+        }
+        self.publish(&pauses);
+        drop(pauses);
+        self.current(now_ms)
+    }
+
     /// The pause in force; of several, the one that holds more commands.
     #[cold]
     fn in_force(&self, now_ms: u64) -> Option<(u64, PauseMode)> {
@@ -179,7 +197,7 @@ impl Pause {
         loop {
             let mut ended = pin!(self.ended.notified());
             ended.as_mut().enable();
-            let now_ms = unix_ms();
+            let now_ms = steady_ms();
             let Some((until_ms, _)) = self.current(now_ms).filter(|pause| pause.1 >= mode) else {
                 return;
             };

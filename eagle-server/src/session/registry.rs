@@ -7,6 +7,7 @@ use super::outbox::Outbox;
 use super::subscriptions::Subscriptions;
 use bytes::Bytes;
 use eagle_acl::{Identity, Login};
+use eagle_base::clock::steady_s;
 use eagle_base::config::special::{OutputLimit, OutputLimits};
 use eagle_core::resp::Protocol;
 use eagle_metrics::Counter;
@@ -529,7 +530,7 @@ impl ClientInfo {
             }
             return exceeds;
         }
-        let now_s = eagle_base::clock::unix_ms() / 1000;
+        let now_s = steady_s();
         match self.over_soft_limit_since_s.load(RELAXED) {
             0 => self.over_soft_limit_since_s.store(now_s, RELAXED),
             since => exceeds |= now_s.saturating_sub(since) > u64::from(limit.soft_seconds_max),

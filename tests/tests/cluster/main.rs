@@ -9,6 +9,7 @@ mod atomic_moves;
 mod browser;
 mod bus_secret;
 mod client_networks;
+mod clock_steps;
 mod cluster_later;
 mod cluster_replicas;
 mod cross_slot;

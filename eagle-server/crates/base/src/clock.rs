@@ -20,10 +20,14 @@ pub fn unix_ms() -> u64 {
 /// Milliseconds of a clock that never jumps, and that also counts while the machine is suspended. It shows Unix time until somebody sets
 /// the wall clock.
 pub fn steady_ms() -> u64 {
+    steady_ns() / 1_000_000
+}
+
+fn steady_ns() -> u64 {
     static BOOT_NS: LazyLock<u64> = LazyLock::new(|| {
         nanoseconds(ClockId::Realtime).wrapping_sub(nanoseconds(ClockId::Boottime))
     });
-    BOOT_NS.wrapping_add(nanoseconds(ClockId::Boottime)) / 1_000_000
+    BOOT_NS.wrapping_add(nanoseconds(ClockId::Boottime))
 }
 
 /// The same in seconds.
@@ -36,21 +40,22 @@ fn nanoseconds(clock: ClockId) -> u64 {
     u64::try_from(now.tv_sec).unwrap_or(0) * 1_000_000_000 + now.tv_nsec as u64
 }
 
+/// Converts a time of [`steady_ms`] to the wall clock, for replies. Steps count in whole seconds, so that the result does not vary.
+pub fn wall_ms(at_ms: u64) -> u64 {
+    let stepped_ms = unix_ms().wrapping_sub(steady_ms()) as i64;
+    at_ms.saturating_add_signed((stepped_ms + 500).div_euclid(1000) * 1000)
+}
+
 /// For tests: moves the wall clock of this process.
 pub fn step_wall_clock(step_ms: i64) {
     steady_ms();
     STEPPED_MS.fetch_add(step_ms, Ordering::Relaxed);
 }
 
-/// The time until the clock shows a later millisecond than `deadline_ms`, as in Redis. Deadlines are counted from a
+/// The time until [`steady_ms`] shows a later millisecond than `deadline_ms`, as in Redis. Deadlines are counted from a
 /// millisecond that had already begun, so a shorter wait could end too early.
 pub fn until_after(deadline_ms: u64) -> Duration {
-    let now = clock_gettime(ClockId::Realtime);
-    let now = Duration::new(
-        u64::try_from(now.tv_sec).unwrap_or(0),
-        u32::try_from(now.tv_nsec).unwrap_or(0),
-    );
-    let deadline_ms = deadline_ms.saturating_sub_signed(STEPPED_MS.load(Ordering::Relaxed));
+    let now = Duration::from_nanos(steady_ns());
     Duration::from_millis(deadline_ms.saturating_add(1)).saturating_sub(now)
 }
 
@@ -117,7 +122,7 @@ mod tests {
     #[test]
     fn a_wait_is_not_shorter_than_asked() {
         for _ in 0..5 {
-            let (began, asked) = (std::time::Instant::now(), unix_ms() + 3);
+            let (began, asked) = (std::time::Instant::now(), steady_ms() + 3);
             // The result must not depend on the present fraction of a millisecond.
             std::thread::sleep(Duration::from_micros(700));
             let left = until_after(asked);

@@ -1,6 +1,7 @@
 //! Managing snapshots: whether one is being written, how the last one ended, and when the next one is due.
 
 use crate::snapshot::Progress;
+use eagle_base::clock::wall_ms;
 use eagle_base::config::special::SavePoint;
 use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
@@ -38,6 +39,8 @@ struct SavingState {
     /// Background save threads that are running or have ended recently.
     threads: Vec<JoinHandle<()>>,
     last: Past,
+    /// The time of `last.saved_at_s` by the steady clock, which is the clock of all arguments here.
+    saved_steady_s: u64,
     /// The server is shutting down: new snapshots are cancelled at once.
     is_closed: bool,
 }
@@ -56,6 +59,11 @@ impl SavingState {
         self.last.tried_at_s = now_s;
         self.last.begun += u64::from(in_background);
         progress
+    }
+
+    fn note_saved(&mut self, now_s: u64) {
+        self.saved_steady_s = now_s;
+        self.last.saved_at_s = wall_ms(now_s * 1000) / 1000;
     }
 
     /// Cancels the present snapshot; it ends soon.
@@ -78,7 +86,7 @@ struct Current {
 pub struct Past {
     /// Unix seconds of the last success; the start of the server, if there was none.
     pub saved_at_s: u64,
-    /// Unix seconds of the last attempt.
+    /// The time of the last attempt, in seconds of the steady clock.
     pub tried_at_s: u64,
     /// How many have succeeded since the start.
     pub saves: u64,
@@ -102,9 +110,9 @@ impl Saving {
         (last.saves, last.begun) = (0, 0);
     }
 
-    /// Sets the time from which save points count: Unix seconds.
+    /// Sets the time from which save points count.
     pub fn begin_at(&self, now_s: u64) {
-        self.state.lock().last.saved_at_s = now_s;
+        self.state.lock().note_saved(now_s);
     }
 
     /// Begins a snapshot; `None` if another one is being written. But if both are foreground saves (SAVE), this blocks
@@ -249,7 +257,7 @@ impl Saving {
         if state.current.is_some() || !may_try {
             return None;
         }
-        let since_s = now_s.saturating_sub(last.saved_at_s);
+        let since_s = now_s.saturating_sub(state.saved_steady_s);
         points
             .iter()
             .find(|point| changes >= point.changes && since_s > point.seconds)
@@ -266,7 +274,7 @@ impl Saving {
         }
         match saved_at_s {
             Some(now_s) => {
-                state.last.saved_at_s = now_s;
+                state.note_saved(now_s);
                 state.last.saves += 1;
                 self.set_trouble(SNAPSHOT, false);
             }

@@ -262,7 +262,7 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         true => Err(errors::invalid_expire(&cx.entry.full_name)),
         false => Ok(ttl),
     };
-    foreign_keys::note_transfer(cx.node, key, cx.now_ms);
+    foreign_keys::note_transfer(cx.node, key);
     let is_long = payload.len() >= bulk::PAYLOAD_BYTES_MIN;
     if cx.may_block
         && (is_long

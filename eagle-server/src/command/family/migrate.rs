@@ -200,7 +200,7 @@ fn migrate(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         cx.out.simple("NOKEY");
         return Ok(Flow::Done);
     }
-    foreign_keys::note_transfer(cx.node, &chosen[0].key, cx.now_ms);
+    foreign_keys::note_transfer(cx.node, &chosen[0].key);
     let transfer = Transfer {
         target: target(cx, argv, options.credentials.is_some()),
         connector: cx.node.tls.cluster_connector(),
@@ -459,7 +459,7 @@ impl Removal {
     fn run(&self, node: &Node, worker: &mut Worker) -> Option<Result<(), CommandError>> {
         let slots = self.claim.slots();
         let work = |view: &mut View<'_>, stream: &mut Stream, notices: &mut Vec<Notice>| {
-            if node.pause.current(unix_ms()).is_some() {
+            if node.pause.present().is_some() {
                 return None;
             }
             let mut words: Vec<&[u8]> = vec![b"DEL"];

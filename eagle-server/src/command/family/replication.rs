@@ -228,7 +228,7 @@ fn become_primary_in_place_of(cx: &Context<'_>, id: &[u8]) -> Result<(), Command
 /// Returns the client as CLIENT LIST shows it.
 fn client_of(cx: &Context<'_>) -> String {
     let mut client = String::new();
-    describe(cx.now_ms, &cx.session.info, cx.node.dialect(), &mut client);
+    describe(&cx.session.info, cx.node.dialect(), &mut client);
     eagle_base::log::user_data(client.trim_end())
 }
 
@@ -294,9 +294,9 @@ fn partial(cx: &Context<'_>, id: &[u8], offset: i64, is_recoded: bool) -> Option
 fn hold_writes(cx: &Context<'_>, value: &[u8]) -> Result<(), CommandError> {
     let (pause, client) = (&cx.node.pause, cx.session.info.id);
     match u64::try_from(parse_integer(value)?) {
-        Ok(0) => _ = pause.release(client, cx.now_ms),
+        Ok(0) => _ = pause.release(client, steady_ms()),
         Ok(ms @ ..=backup::HOLD_MS_MAX) => {
-            if !pause.hold(client, cx.now_ms + ms, cx.now_ms) {
+            if !pause.hold(client, steady_ms() + ms, steady_ms()) {
                 return Err(CommandError::new("TRYAGAIN A backup holds writes already"));
             }
         }
@@ -646,7 +646,7 @@ fn failover(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     if let Some(refusal) = refusal {
         return Err(CommandError::new(refusal));
     }
-    failover::begin(node, handover, cx.now_ms);
+    failover::begin(node, handover);
     cx.reply_ok()
 }
 

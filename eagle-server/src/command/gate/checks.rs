@@ -114,7 +114,7 @@ pub(super) fn memory_within_limit(
             Err(Stop::Wait(WAIT_FOR_ROOM))
         }
         Some(Room::None) if denies_oom(batch, session, request) => {
-            thread.node.health.maxmemory_refusals.note(batch.now_ms);
+            thread.node.health.maxmemory_refusals.note(batch.steady_ms);
             Err(Stop::Refuse(errors::OUT_OF_MEMORY))
         }
         Some(Room::Making)

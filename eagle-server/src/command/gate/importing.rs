@@ -66,15 +66,15 @@ fn admit(
     if job.is_over() || thread.topology(cluster).my_primary().is_some() {
         return Err("A failover occurred during slot import".to_owned());
     }
-    if batch.now_ms.abs_diff(inbound.acked_ms) >= ACK_PERIOD_MS {
-        inbound.acked_ms = batch.now_ms;
+    if batch.steady_ms.abs_diff(inbound.acked_ms) >= ACK_PERIOD_MS {
+        inbound.acked_ms = batch.steady_ms;
         // This ACK may precede the answer to CAPA, so it names the capability too. Valkey ignores the last word.
         out.array(4);
         ["CLUSTER", "SYNCSLOTS", "ACK", moves::CAPABILITY]
             .iter()
             .for_each(|word| out.bulk(word));
         if inbound.is_ready {
-            job.status().heard_ms = batch.now_ms;
+            job.status().heard_ms = batch.steady_ms;
         }
     }
     if !inbound.is_ready {

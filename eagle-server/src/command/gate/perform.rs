@@ -281,7 +281,7 @@ fn passed(
         cold_path();
         session.hold_secrets();
     }
-    session.info.set_active(Some(entry.id), batch.now_ms);
+    session.info.set_active(Some(entry.id), batch.steady_ms);
     let flow = match session.in_multi() && !request.is(Traits::NEVER_QUEUED) {
         true => multi::queue(batch, session, out, request),
         false => execute(batch, session, out, request),
@@ -354,7 +354,7 @@ fn refused(
     // An earlier attempt may have been put off.
     lock_wait::account(batch.thread, session, &Flow::Done);
     let id = entry.map(|entry| entry.id);
-    session.info.set_active(id, batch.now_ms);
+    session.info.set_active(id, batch.steady_ms);
     refuse(batch, session, out, entry, error);
     use_up_modes(session, out, entry, mark, Flow::Done)
 }

@@ -2,6 +2,7 @@
 
 use super::table::table;
 use crate::session::{CachingFlags, ClientInfo};
+use eagle_base::clock::steady_ms;
 use eagle_base::config::Differences;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -46,19 +47,13 @@ pub(in crate::command) fn capabilities(client: &ClientInfo) -> &'static str {
 }
 
 /// The line of a client, with its line end.
-pub(in crate::command) fn describe(
-    now_ms: u64,
-    client: &ClientInfo,
-    manners: &Differences,
-    text: &mut String,
-) {
-    describe_without(0, now_ms, client, manners, text);
+pub(in crate::command) fn describe(client: &ClientInfo, manners: &Differences, text: &mut String) {
+    describe_without(0, client, manners, text);
 }
 
 /// The same, without counting `running_bytes` of the client's read buffer.
 pub(in crate::command) fn describe_without(
     running_bytes: usize,
-    now_ms: u64,
     client: &ClientInfo,
     manners: &Differences,
     text: &mut String,
@@ -68,6 +63,7 @@ pub(in crate::command) fn describe_without(
     word(text, " laddr=", &client.laddr);
     number(text, " fd=", client.fd);
     word(text, " name=", &client.name());
+    let now_ms = steady_ms();
     let seconds_since = |then_ms: u64| now_ms.saturating_sub(then_ms) / 1000;
     number(text, " age=", seconds_since(client.connected_at_ms));
     number(text, " idle=", seconds_since(client.last_active_ms()));

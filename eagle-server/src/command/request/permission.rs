@@ -19,6 +19,7 @@ use eagle_acl::{
     AccessRequest, Catalogue, ChannelUse, CommandRow, Denial, DenialContext, Identity, KeyUse,
     LogEntry, Reason, User,
 };
+use eagle_base::clock::steady_ms;
 use eagle_base::config::Config;
 use smallvec::SmallVec;
 use std::sync::{Arc, OnceLock};
@@ -422,7 +423,7 @@ pub fn note_denial(
 ) {
     if context == DenialContext::TopLevel || session.in_multi() {
         // The client's line in the log has the denied command as its last one.
-        session.info.set_active(Some(entry.id), now_ms);
+        session.info.set_active(Some(entry.id), steady_ms());
     }
     let (reason, object) = match denial {
         Denial::Command => (Reason::Command, entry.full_name.as_bytes()),
@@ -491,7 +492,7 @@ fn note(
     now_ms: u64,
 ) {
     let mut line = String::new();
-    client_line::describe(now_ms, client, node.dialect(), &mut line);
+    client_line::describe(client, node.dialect(), &mut line);
     let entry = LogEntry {
         count: 1,
         reason,

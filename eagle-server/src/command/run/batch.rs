@@ -9,7 +9,7 @@ use crate::command::request::spec::Traits;
 use crate::command::request::table::Entry;
 use crate::node::{Thread, unix_ms};
 use crate::session::{ReadyKey, Session};
-use eagle_base::clock::Moment;
+use eagle_base::clock::{Moment, steady_ms};
 use eagle_base::config::Snapshot;
 use eagle_base::propagation::Stream;
 use eagle_core::resp::Writer;
@@ -29,6 +29,8 @@ pub struct Batch<'a> {
     /// The version of the configuration, read before `config` was.
     pub(super) config_version: u64,
     pub now_ms: u64,
+    /// The time for durations, such as a client's idle time.
+    pub(in crate::command) steady_ms: u64,
     /// When the previous command ended.
     pub clock: Moment,
     /// The prefetched keys of the requests.
@@ -79,6 +81,7 @@ impl<'a> Batch<'a> {
             config_version: thread.node.config.shared().version(),
             config: thread.config(),
             now_ms: unix_ms(),
+            steady_ms: steady_ms(),
             clock: Moment::now(),
             known: HashedKeys::default(),
             ready: Vec::new(),
@@ -114,7 +117,7 @@ impl<'a> Batch<'a> {
     #[inline(never)]
     pub(in crate::command) fn catch_up(&mut self) {
         self.follow_config();
-        self.now_ms = unix_ms();
+        (self.now_ms, self.steady_ms) = (unix_ms(), steady_ms());
     }
 
     /// Ends the section, so that others can use the slot before the next request.
@@ -193,7 +196,7 @@ impl<'a> Batch<'a> {
     pub fn renew(&mut self) {
         self.thread.forget_asked();
         self.follow_config();
-        self.now_ms = unix_ms();
+        (self.now_ms, self.steady_ms) = (unix_ms(), steady_ms());
         self.clock = Moment::now();
     }
 }

@@ -140,8 +140,8 @@ pub(in crate::command) fn change(
         let client = Some(&*author.client);
         let (done, mut stale) =
             apply::apply_on(node, worker, slots, client, |view, stream, notices| {
-                let may_write = !node.slots_in_transfer.any_of(slots)
-                    && node.pause.current(unix_ms()).is_none();
+                let may_write =
+                    !node.slots_in_transfer.any_of(slots) && node.pause.present().is_none();
                 may_write.then(|| work(view, stream, notices))
             });
         let Some(mut reply) = done else {

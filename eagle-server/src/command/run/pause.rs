@@ -6,6 +6,7 @@ use crate::command::request::context::{Flow, Hold};
 use crate::command::request::spec::{Flags, Traits};
 use crate::node::Node;
 use crate::session::{PauseMode, Session};
+use eagle_base::clock::steady_ms;
 use eagle_base::config::Config;
 use std::sync::atomic::Ordering;
 
@@ -19,15 +20,14 @@ pub(in crate::command) fn pause(
     session: &Session,
     request: &Request<'_>,
 ) -> Option<Flow> {
-    let (until_ms, mode) = batch.thread.node.pause.current(batch.now_ms)?;
-    held_by(until_ms, mode, batch, session, request)
+    let (until_ms, mode) = batch.thread.node.pause.present()?;
+    held_by(until_ms, mode, session, request)
 }
 
 #[cold]
 fn held_by(
     until_ms: u64,
     mode: PauseMode,
-    batch: &Batch<'_>,
     session: &Session,
     request: &Request<'_>,
 ) -> Option<Flow> {
@@ -53,7 +53,7 @@ fn held_by(
         wait_ms: if is_loading {
             LOADING_LOOK_MS
         } else {
-            until_ms - batch.now_ms
+            until_ms.saturating_sub(steady_ms()).max(1)
         },
         ends_with_client: true,
     }))

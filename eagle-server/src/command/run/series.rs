@@ -192,7 +192,8 @@ pub(super) fn go_on<'a>(
         cx.view.know(key);
         if !std::ptr::eq(cx.entry, entry) {
             cx.entry = entry;
-            cx.session.info.set_active(Some(entry.id), cx.now_ms);
+            let client = &cx.session.info;
+            client.set_active(Some(entry.id), client.last_active_ms());
         }
         *reply_at = cx.out.mark();
         let request = Request::with_key(entry, argv, Some(key));
@@ -373,7 +374,7 @@ fn is_undisturbed(cx: &Context<'_>, series: &Series<'_>) -> bool {
     let (node, client) = (cx.node, &*cx.session.info);
     node.config.shared().version() == series.config_version.get()
         && has_same_topology(cx, series)
-        && node.pause.current(cx.now_ms).is_none()
+        && node.pause.present().is_none()
         && !node.monitors.any()
         && !client.is_killed()
         && client.outbox.bytes() == 0

@@ -89,7 +89,7 @@ fn serve_key(
         let slots = task.slots(key);
         let now_ms = unix_ms();
         if !section.covers(&slots)
-            || node.pause.current(now_ms).is_some()
+            || node.pause.present().is_some()
             || node.slots_in_transfer.any_of(&slots)
         {
             return false;
@@ -216,7 +216,7 @@ pub async fn serve_posted(thread: Rc<Thread>) {
     let node = thread.node.clone();
     loop {
         node.blocked.posted().await;
-        if node.pause.current(unix_ms()).is_some() {
+        if node.pause.present().is_some() {
             node.services().turns.posted_keys.lock().end();
         }
         node.pause.outlast(PauseMode::Write).await;

@@ -15,6 +15,7 @@
 use super::saving;
 use crate::node::{Node, unix_ms};
 use crate::repl::{Batch, Member};
+use eagle_base::clock::steady_ms;
 use eagle_persist::snapshot::Progress;
 use std::io;
 use std::sync::Arc;
@@ -52,10 +53,10 @@ pub(in crate::command) fn start(node: &Arc<Node>, member: Member, purpose: Purpo
             Ok(()) => tracing::info!("The snapshot for a backup was sent"),
             Err(error) => tracing::warn!("The snapshot for a backup has failed: {error}"),
         }
-        owner.pause.release(client, unix_ms());
+        owner.pause.release(client, steady_ms());
     });
     if let Err(error) = started {
-        node.pause.release(client, unix_ms());
+        node.pause.release(client, steady_ms());
         tracing::warn!("Can't start the snapshot for a backup: {error}");
     }
 }
@@ -67,7 +68,7 @@ fn send(node: &Node, batch: &Batch, progress: &Arc<Progress>, purpose: Purpose) 
         let line = match purpose {
             Purpose::Archive => format!("+AT {}\r\n", unix_ms()),
             Purpose::Backup => {
-                let held = node.pause.release(member.replica.client.id, unix_ms());
+                let held = node.pause.release(member.replica.client.id, steady_ms());
                 let held = held.ok_or_else(|| io::Error::other("the hold on writes has lapsed"))?;
                 format!("+CUT {}\r\n", held.as_micros())
             }
@@ -82,6 +83,6 @@ pub(super) fn release_if_gone(node: &Node) {
     if let Some(client) = node.pause.holder()
         && node.clients.find(client).is_none()
     {
-        node.pause.release(client, unix_ms());
+        node.pause.release(client, steady_ms());
     }
 }

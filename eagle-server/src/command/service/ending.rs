@@ -18,9 +18,10 @@ use super::pool_file::{Loss, loss_after_sync};
 use super::replication::primary;
 use super::saving::{self, SaveError};
 use super::{append_log, step_down};
+use crate::node::Node;
 use crate::node::shutdown::{Scheduled, ShutdownRequest};
-use crate::node::{Node, unix_ms};
 use crate::session::{PauseMode, PausedBy};
+use eagle_base::clock::{steady_ms, steady_s};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 
@@ -137,7 +138,7 @@ fn try_to_end(node: &Node, scheduled: Scheduled, request: ShutdownRequest) -> bo
 
 fn pause_writes(node: &Node) {
     node.pause
-        .start(PausedBy::Server, u64::MAX, PauseMode::Write, unix_ms());
+        .start(PausedBy::Server, u64::MAX, PauseMode::Write, steady_ms());
     step_down::set_ending(node, true);
 }
 
@@ -196,7 +197,7 @@ fn save_last(node: &Node, scheduled: Scheduled) -> bool {
         }
         // Writes are paused, and would stay so if this unwound.
         let saved = catch_unwind(AssertUnwindSafe(|| {
-            let guard = node.saving.begin_instead(unix_ms() / 1000);
+            let guard = node.saving.begin_instead(steady_s());
             // If the shutdown was cancelled just before, there was no snapshot to cancel yet.
             let is_called_off = !node.shutdown.stands(scheduled);
             guard.progress.is_cancelled.fetch_or(is_called_off, Relaxed);

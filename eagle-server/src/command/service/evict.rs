@@ -108,10 +108,7 @@ impl Evictor<'_> {
         let bytes_max = memory.maxmemory.saturating_sub(client_bytes - uncounted);
         // Nothing is evicted while clients are paused: they rely on the data not changing.
         // Nor while a file is loaded: a large key may have only some of its pieces.
-        if self.fits(bytes_max)
-            || self.node.holds_own_writes(now_ms)
-            || self.node.loading.is_shown()
-        {
+        if self.fits(bytes_max) || self.node.holds_own_writes() || self.node.loading.is_shown() {
             return Room::Enough;
         }
         if let Some(room) = self.count_exactly(bytes_max) {
@@ -414,9 +411,9 @@ fn evictable_keys(keyspace: &Keyspace, config: &Config, db: u8) -> u64 {
 /// Removes a candidate whose slot the view has locked, if it may still be evicted. Returns its bytes; the most there are for a value
 /// that may be large.
 fn remove(node: &Node, config: &Config, view: &mut View<'_>, victim: &Candidate) -> Option<u64> {
-    let (memory, now_ms) = (&config.memory, view.now_ms());
+    let memory = &config.memory;
     // Checked with the slot locked: data written after new limits were confirmed must not be evicted by the old ones.
-    if node.holds_own_writes(now_ms) || !is_in_force(node, config) {
+    if node.holds_own_writes() || !is_in_force(node, config) {
         return None;
     }
     let (db, key, policy) = (victim.db, &*victim.key, memory.maxmemory_policy);

@@ -10,6 +10,7 @@ use super::replication::ancestry::{beside_snapshot, is_pure_cache};
 use super::replication::kept_copy::{self, OF_SLOTS, RETRY_PAUSE};
 use crate::node::lasting_slots::LastingSlots;
 use crate::node::{Node, unix_ms};
+use eagle_base::clock::steady_ms;
 use eagle_base::whole_file::sync_folder;
 use eagle_cluster::config_file::OpenSlot;
 use eagle_cluster::keeper::{self, Keeper};
@@ -251,11 +252,11 @@ pub(in crate::command) fn measure(node: &Node) {
 
 /// Records that a key-by-key migration has made progress, if the slot of `key` is migrating or importing. Call this for each RESTORE and
 /// MIGRATE.
-pub(in crate::command) fn note_transfer(node: &Node, key: &[u8], now_ms: u64) {
+pub(in crate::command) fn note_transfer(node: &Node, key: &[u8]) {
     if let Some(cluster) = &node.cluster
         && cluster.topology().is_open(key_slot(key))
     {
-        node.services().foreign_keys.note_migrated(now_ms);
+        node.services().foreign_keys.note_migrated(steady_ms());
     }
 }
 
@@ -271,7 +272,7 @@ fn measure_open_slots(node: &Node, cluster: &Cluster) {
         .filter(|(_, end)| matches!(end, OpenSlot::ImportingFrom(_)));
     let imported = filled(node, &imports.map(|(slot, _)| *slot).collect());
     let mut state = services.foreign_keys.lock();
-    if services.foreign_keys.migrated_at_ms().abs_diff(unix_ms()) < MOVING_MS {
+    if services.foreign_keys.migrated_at_ms().abs_diff(steady_ms()) < MOVING_MS {
         state.open = LastingSlots::default();
     }
     state.open.observe(&open.into_keys().collect());

@@ -256,8 +256,7 @@ impl Evictor<'_> {
         /// Large values free pages by themselves: one may be enough.
         const BYTES_MAX: u64 = 64 << 10;
         let (node, now_ms) = (self.node, unix_ms());
-        let is_busy =
-            node.loading.is_shown() || node.loading.is_quiet() || node.holds_own_writes(now_ms);
+        let is_busy = node.loading.is_shown() || node.loading.is_quiet() || node.holds_own_writes();
         if is_busy || !can_evict(node, config) {
             return false;
         }

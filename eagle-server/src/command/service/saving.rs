@@ -8,6 +8,7 @@ use crate::command::service::replication::ancestry;
 use crate::command::service::{own_files, pool_file};
 use crate::node::{Node, unix_ms};
 use crate::repl::{Batch, Job, position_of};
+use eagle_base::clock::steady_s;
 use eagle_base::config::Differences;
 use eagle_base::config::topic::VersionCheck;
 use eagle_base::config::{Config, EvictionPolicy};
@@ -52,7 +53,7 @@ pub fn in_background(node: &Arc<Node>) -> Result<oneshot::Receiver<()>, SaveErro
     let (began, has_begun) = std::sync::mpsc::sync_channel(1);
     let thread = threads::start("snapshot", move || {
         Work::Snapshot.pin();
-        let guard = owner.saving.begin(unix_ms() / 1000, true);
+        let guard = owner.saving.begin(steady_s(), true);
         let Some(guard) = guard else { return };
         // These log lines have the same wording as in Redis, because operators' scripts wait for them.
         tracing::info!("Background saving started by pid {}", std::process::id());
@@ -75,13 +76,13 @@ pub fn in_background(node: &Arc<Node>) -> Result<oneshot::Receiver<()>, SaveErro
 
 /// Writes a snapshot and waits for it. Never call it while holding a slot lock.
 pub fn now(node: &Node) -> Result<(), SaveError> {
-    let guard = node.saving.begin(unix_ms() / 1000, false);
+    let guard = node.saving.begin(steady_s(), false);
     write(node, guard.ok_or(SaveError::Busy)?, || ()).map_err(SaveError::Failed)
 }
 
 /// The same, but first cancels a snapshot that is being written.
 pub fn instead(node: &Node) -> Result<(), SaveError> {
-    let guard = node.saving.begin_instead(unix_ms() / 1000);
+    let guard = node.saving.begin_instead(steady_s());
     write(node, guard, || ()).map_err(SaveError::Failed)
 }
 
@@ -109,7 +110,7 @@ pub(super) fn write(node: &Node, guard: SaveGuard<'_>, at_cut: impl FnOnce()) ->
             failures.store(0, Relaxed);
             own_files::note_snapshot(node, &config, loads);
             node.forgive_changes(changes);
-            guard.succeed(unix_ms() / 1000);
+            guard.succeed(steady_s());
             tracing::info!(
                 "DB saved on disk in {:.3} seconds",
                 started.elapsed().as_secs_f64()
@@ -163,7 +164,7 @@ pub(in crate::command) fn form(node: &Node, config: &Config, parts: Parts) -> Fo
     Form {
         parts,
         spelling: Spelling::Snapshot,
-        format: format(node),
+        format: (node.services().files.kept_version()).map_or(format(node), Format::whole),
         is_followed: false,
         compression: if persistence.rdbcompression {
             Compression::Lzf
@@ -186,7 +187,7 @@ pub(in crate::command) fn form(node: &Node, config: &Config, parts: Parts) -> Fo
     }
 }
 
-/// The format of files and of DUMP's payloads.
+/// The format of the node's dialect.
 pub(in crate::command) fn format(node: &Node) -> Format {
     Format::whole(node.dialect().rdb_version)
 }
@@ -219,7 +220,7 @@ pub fn follow_save_points(node: &Arc<Node>) {
         if in_background(node).is_err() {
             replication.note_change_of_shard();
         }
-    } else if let Some(point) = node.saving.due(points, changes, unix_ms() / 1000) {
+    } else if let Some(point) = node.saving.due(points, changes, steady_s()) {
         tracing::info!(
             "{} changes in {} seconds. Saving...",
             point.changes,

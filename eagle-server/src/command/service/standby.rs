@@ -52,9 +52,7 @@ pub(in crate::command) fn is_position_outdated(node: &Node, key: &[u8], position
 }
 
 fn takes_writes(node: &Node) -> bool {
-    node.loading.current().is_none()
-        && !node.following.is_replica()
-        && !node.holds_own_writes(unix_ms())
+    node.loading.current().is_none() && !node.following.is_replica() && !node.holds_own_writes()
 }
 
 /// Called several times a second.

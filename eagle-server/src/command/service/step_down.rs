@@ -2,9 +2,10 @@
 
 use super::replication::primary;
 use super::saving;
+use crate::node::Node;
 use crate::node::shutdown::{Scheduled, ShutdownRequest};
-use crate::node::{Node, unix_ms};
 use crate::session::{PauseMode, PausedBy};
+use eagle_base::clock::steady_ms;
 use eagle_base::config::EvictionPolicy;
 use eagle_cluster::lossless;
 use eagle_core::pmem::Lack;
@@ -38,7 +39,7 @@ pub(crate) fn can_write(node: &Node) -> bool {
         node.keyspace.lack() == Lack::Disk
             && node.keyspace.headroom().is_short()
             && (config.memory.maxmemory_policy == EvictionPolicy::NoEviction
-                || node.health.pool_refusals.are_recent(unix_ms()))
+                || node.health.pool_refusals.are_recent(steady_ms()))
     };
     !(node.is_damaged()
         || saving::write_refusal(node, &config).is_some()
@@ -105,7 +106,7 @@ pub(crate) fn yield_slots(node: &Node, cause: &str) -> bool {
         return false;
     }
     let pause = &node.pause;
-    pause.start(PausedBy::Server, u64::MAX, PauseMode::Write, unix_ms());
+    pause.start(PausedBy::Server, u64::MAX, PauseMode::Write, steady_ms());
     let asks = has_successor(node);
     if asks {
         tracing::warn!("Asking the cluster for a failover, as {cause}");

@@ -18,6 +18,7 @@ use crate::command::source::failure;
 use crate::node::services::FilesEnd;
 use crate::node::{Node, Thread, unix_ms};
 use crate::session::{ClientInfo, Origin, Routing, Session};
+use eagle_base::clock::steady_ms;
 use eagle_base::config::Config;
 use eagle_base::config::special::os_error_text;
 use eagle_base::position::Position;
@@ -420,7 +421,7 @@ impl Replay<'_> {
 fn session(node: &Node) -> Session {
     let nobody = String::new;
     let id = node.clients.next_id();
-    let info = ClientInfo::new(id, nobody(), nobody(), None, -1, unix_ms());
+    let info = ClientInfo::new(id, nobody(), nobody(), None, -1, steady_ms());
     let mut session = Session::new(Arc::new(info), &node.acl.primary());
     session.routing = Some(Routing::Redirect);
     session.set_origin(Origin::File);

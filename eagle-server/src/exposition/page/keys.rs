@@ -7,7 +7,7 @@
 use crate::command::family::key_bytes;
 use crate::node::Node;
 use crate::session::HotKey;
-use eagle_base::clock::unix_ms;
+use eagle_base::clock::{steady_ms, unix_ms};
 use eagle_core::store::{Access, DATABASES_MAX, Encoding, KeyInfo, SlotHeld, ValueType, View};
 use eagle_metrics::tap::KeyName;
 use std::cmp::Reverse;
@@ -73,7 +73,7 @@ impl Survey {
     /// The work of one tick.
     pub(super) fn step(&mut self, node: &Node) {
         let began = Instant::now();
-        node.monitors.key_samples.want(unix_ms() + SAMPLING_MS);
+        node.monitors.key_samples.want(steady_ms() + SAMPLING_MS);
         // At least one step, however busy the machine is.
         while self.passed_at.is_none_or(|at| at.elapsed() >= REST) {
             if self.scan(node).is_none() || began.elapsed() >= STEP {

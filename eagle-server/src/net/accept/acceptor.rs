@@ -9,7 +9,8 @@ use crate::net::accept::arrival;
 use crate::net::accept::listener::set_options;
 use crate::net::workers::team::{Arrival, Team};
 use crate::net::workers::worker::Incoming;
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
+use eagle_base::clock::steady_ms;
 use eagle_base::process::descriptors::{self, Use};
 use socket2::Socket;
 use std::io;
@@ -170,7 +171,7 @@ impl Acceptor {
         let node = &self.node;
         if descriptors::check(socket, Use::Client).is_err() {
             let shortage = node.services().measured.descriptor_shortage();
-            shortage.note(unix_ms());
+            shortage.note(steady_ms());
             return false;
         }
         let clients_max = node.config.load().clients.maxclients as usize;
@@ -183,7 +184,7 @@ impl Acceptor {
     #[cold]
     fn report(&self, error: &io::Error) {
         let shortage = self.node.services().measured.descriptor_shortage();
-        let now_ms = unix_ms();
+        let now_ms = steady_ms();
         let lacks_descriptors = matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE));
         if !(lacks_descriptors && shortage.are_recent(now_ms)) {
             tracing::warn!("Accepting client connection: {error}");

@@ -11,7 +11,7 @@ use crate::net::workers::team::Arrival;
 use crate::net::workers::worker::Incoming;
 use crate::node::{Node, Thread};
 use crate::session::{ClientInfo, Session};
-use eagle_base::clock::unix_ms;
+use eagle_base::clock::steady_ms;
 use socket2::Socket;
 use std::io;
 use std::net::SocketAddr;
@@ -43,7 +43,14 @@ fn serve_unix(reactor: Rc<Reactor>, stream: UnixStream, path: &str) {
     if stream.set_nonblocking(true).is_ok() {
         let id = reactor.thread.node.clients.next_id();
         let addr = format!("{path}:0");
-        let info = ClientInfo::new(id, addr.clone(), addr, None, stream.as_raw_fd(), unix_ms());
+        let info = ClientInfo::new(
+            id,
+            addr.clone(),
+            addr,
+            None,
+            stream.as_raw_fd(),
+            steady_ms(),
+        );
         serve_plain(reactor, stream.into(), info);
     }
 }
@@ -135,7 +142,7 @@ fn set_up(node: &Node, stream: &std::net::TcpStream) -> io::Result<(ClientInfo, 
         local.to_string(),
         Some(peer),
         stream.as_raw_fd(),
-        unix_ms(),
+        steady_ms(),
     );
     Ok((info, peer))
 }

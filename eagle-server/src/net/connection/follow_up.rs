@@ -5,7 +5,6 @@ use crate::command::blocking::Blocked;
 use crate::net::connection::state::{Connection, Event, Progress};
 use crate::net::connection::stream::ClientStream;
 use crate::session::{Alert, Answer, has_hung_up};
-use eagle_base::clock::unix_ms;
 use eagle_metrics::SlotUsage;
 use socket2::SockRef;
 use std::future::pending;
@@ -80,7 +79,7 @@ impl Connection {
     /// Waits until a request that was held may be tried again.
     async fn wait_paused<S: ClientStream>(&mut self, stream: &mut S, hold: Hold) -> Next {
         let (node, info) = (self.thread.node.clone(), self.session.info.clone());
-        let is_paused = node.pause.current(unix_ms()).is_some();
+        let is_paused = node.pause.present().is_some();
         info.blocked.store(is_paused, Ordering::Relaxed);
         // Earlier replies are sent meanwhile. The request may be waiting for them to be sent, so it is retried after a
         // write.

@@ -6,7 +6,7 @@ use crate::net::connection::stream::ClientStream;
 use crate::net::workers::reactor::READ_BYTES;
 use crate::session::{ClientKind, OUTPUT_BYTES_FREE, ReplyMode};
 use bytes::BytesMut;
-use eagle_base::clock::unix_ms;
+use eagle_base::clock::steady_ms;
 use eagle_base::config::{Config, EvictionPolicy};
 use std::hint::cold_path;
 use std::sync::atomic::Ordering;
@@ -80,7 +80,7 @@ impl Connection {
         if self.input_size <= KEPT_BYTES_MAX {
             return;
         }
-        let now_ms = unix_ms();
+        let now_ms = steady_ms();
         if self.input.len() > self.input_size / 2 || self.used_at_ms == 0 {
             self.used_at_ms = now_ms;
         } else if self.input.is_empty() && now_ms.saturating_sub(self.used_at_ms) > UNUSED_MS {

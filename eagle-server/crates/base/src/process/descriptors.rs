@@ -8,7 +8,7 @@
 //!   | clients, and connections to other servers | the bus | files |
 //! ```
 
-use crate::clock::unix_ms;
+use crate::clock::steady_ms;
 use rustix::process::{Resource, getrlimit};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
@@ -46,7 +46,7 @@ pub fn check(socket: &impl AsFd, purpose: Use) -> io::Result<()> {
         let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         LIMIT.store(limit, Relaxed);
         if needed >= limit {
-            REFUSED_AT_MS.store(unix_ms(), Relaxed);
+            REFUSED_AT_MS.store(steady_ms(), Relaxed);
             return Err(rustix::io::Errno::MFILE.into());
         }
     }

@@ -3,7 +3,7 @@
 //! A background task with its own thread uses [`start`], and tries again later if that fails. Work that must not be lost uses [`offload`].
 //! If no thread can be started, that work waits for one of the threads that [`start_reserve`] has started.
 
-use crate::clock::unix_ms;
+use crate::clock::steady_ms;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::io;
@@ -46,7 +46,7 @@ pub fn start<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
     let started = thread::Builder::new().name(name.to_owned()).spawn(work);
-    started.inspect_err(|_| REFUSED_AT_MS.store(unix_ms(), Relaxed))
+    started.inspect_err(|_| REFUSED_AT_MS.store(steady_ms(), Relaxed))
 }
 
 /// When the system last refused a thread, in Unix milliseconds; 0 if it never did.

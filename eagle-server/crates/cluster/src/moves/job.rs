@@ -13,7 +13,7 @@
 use crate::migrate::SlotClaim;
 use crate::moves::ranges_text;
 use crate::{NodeId, SlotSet};
-use eagle_base::clock::unix_ms;
+use eagle_base::clock::steady_ms;
 use parking_lot::{Mutex, MutexGuard};
 use std::fmt;
 use std::sync::Arc;
@@ -108,7 +108,7 @@ pub struct Job {
 
 impl Job {
     pub fn new(name: NodeId, role: Role, peer: NodeId, slots: SlotSet, phase: Phase) -> Arc<Job> {
-        let now_ms = unix_ms();
+        let now_ms = steady_ms();
         Arc::new(Job {
             name,
             role,
@@ -218,7 +218,7 @@ impl Job {
     }
 
     fn enter(&self, status: &mut Status, phase: Phase) {
-        (status.phase, status.updated_ms) = (phase, unix_ms());
+        (status.phase, status.updated_ms) = (phase, steady_ms());
         if phase.is_finished() || phase == Phase::CleaningUp {
             status.unsent_bytes = 0;
             self.is_over.store(true, Ordering::Release);
@@ -267,7 +267,7 @@ impl Inbound {
         Inbound {
             job,
             is_ready: false,
-            acked_ms: unix_ms(),
+            acked_ms: steady_ms(),
             asked_ms: 0,
         }
     }

@@ -153,7 +153,7 @@ impl ClusterState {
         };
         // The pause lasts longer than the replica tries.
         let until_ms = self.now_ms + 2 * self.profile.manual_timeout_ms;
-        self.effect(Effect::PauseWrites(Some(self.wall_time(until_ms))));
+        self.effect(Effect::PauseWrites(Some(until_ms)));
     }
 
     /// Whether this node has paused writes for a replica, and its offset is final.

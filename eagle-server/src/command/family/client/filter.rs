@@ -8,6 +8,7 @@ use crate::command::request::client_line::{capabilities, flags};
 use crate::command::request::context::Context;
 use crate::command::request::errors::{self, CommandError, one_line};
 use crate::session::{ClientFilter, ClientInfo, ClientKind};
+use eagle_base::clock::steady_s;
 use eagle_core::text::integer::parse_i64;
 use hashbrown::HashSet;
 use std::collections::BTreeMap;
@@ -114,8 +115,7 @@ impl Condition {
     /// Reads the value of a filter other than ID.
     fn parse(cx: &Context<'_>, keyword: Keyword, value: &[u8]) -> Result<Condition, CommandError> {
         let mut like = ClientFilter::default();
-        let ago =
-            |name| Ok::<_, CommandError>((cx.now_ms / 1000) as i64 - parse_seconds(name, value)?);
+        let ago = |name| Ok::<_, CommandError>(steady_s() as i64 - parse_seconds(name, value)?);
         match keyword.name {
             "TYPE" => like.kind = Some(parse_kind(value)?),
             "ADDR" => like.addr = Some(one_line(value)),

@@ -7,6 +7,7 @@ use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError, subcommand_syntax};
 use crate::command::request::spec::{Command, Docs, Scope, Traits};
 use crate::session::{PauseMode, PausedBy, WaitEnd};
+use eagle_base::clock::steady_ms;
 use eagle_core::text::integer;
 
 pub(super) const PAUSE: Command = {
@@ -41,10 +42,11 @@ fn pause(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let timeout_ms =
         u64::try_from(timeout_ms).map_err(|_| CommandError::new("ERR timeout is negative"))?;
     // The clock of Redis 7.0 wraps beyond this, which ends the pause before it begins.
-    if timeout_ms < i64::MAX as u64 - cx.now_ms {
+    let now_ms = steady_ms();
+    if timeout_ms < i64::MAX as u64 - now_ms {
         cx.node
             .pause
-            .start(PausedBy::Client, cx.now_ms + timeout_ms, mode, cx.now_ms);
+            .start(PausedBy::Client, now_ms + timeout_ms, mode, now_ms);
     } else if cx.config.manners().refuses_endless_pause {
         return Err(CommandError::new("ERR timeout is out of range"));
     }

@@ -39,7 +39,7 @@ fn describe(cx: &Context<'_>, args: &Args<'_>, client: &ClientInfo, text: &mut S
     let is_left_out =
         client.id == cx.session.info.id && !manners.query_buffer_holds_running_request;
     let running_bytes = if is_left_out { args.request_bytes() } else { 0 };
-    describe_without(running_bytes, cx.now_ms, client, manners, text);
+    describe_without(running_bytes, client, manners, text);
 }
 
 pub(super) const LIST: Command = {

@@ -11,6 +11,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Flags, Scope};
 use crate::command::service::foreign_keys;
 use crate::command::service::moves;
+use eagle_base::clock::{steady_ms, wall_ms};
 use eagle_base::config::Differences;
 use eagle_base::config::special::EventClasses;
 use eagle_cluster::moves::{Job, Phase, Role, Stage, ranges_text};
@@ -167,7 +168,7 @@ fn is_about_to_end(cx: &Context<'_>, job: &Job, slots: &SlotSet) -> bool {
     let status = job.status();
     status.is_claiming
         && job.slots.intersects(slots)
-        && cx.now_ms.abs_diff(status.updated_ms) < CONFIRMATION_MS_MAX
+        && steady_ms().abs_diff(status.updated_ms) < CONFIRMATION_MS_MAX
         && !(cx.session.in_exec || cx.session.in_script)
 }
 
@@ -271,9 +272,9 @@ fn write_job(out: &mut Writer, job: &Job, myself: NodeId) {
         text(out, "target_node", target.as_bytes());
         text(out, "source_node", source.as_bytes());
     }
-    number(out, "create_time", status.created_ms / 1000);
-    number(out, "last_update_time", status.updated_ms / 1000);
-    number(out, "last_ack_time", status.heard_ms / 1000);
+    number(out, "create_time", wall_ms(status.created_ms) / 1000);
+    number(out, "last_update_time", wall_ms(status.updated_ms) / 1000);
+    number(out, "last_ack_time", wall_ms(status.heard_ms) / 1000);
     text(out, "state", state(job.role, status.phase).as_bytes());
     text(out, "message", status.message.as_bytes());
     // There is no fork, so nothing is copied on write.

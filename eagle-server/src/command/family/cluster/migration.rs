@@ -8,6 +8,7 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::Command;
 use crate::command::service::moves;
+use eagle_base::clock::wall_ms;
 use eagle_cluster::moves::{Job, Phase, Role, Stage, ranges_text};
 use eagle_cluster::{NodeId, SlotSet};
 use eagle_core::resp::Writer;
@@ -142,13 +143,13 @@ fn write_job(out: &mut Writer, job: &Job, myself: NodeId) {
         ("last_error", status.message.as_bytes()),
     ];
     let ended_ms = match status.phase.is_finished() {
-        true => status.updated_ms as i64,
+        true => wall_ms(status.updated_ms) as i64,
         false => -1,
     };
     let numbers = [
         ("retries", status.retries.into()),
-        ("create_time", status.created_ms as i64),
-        ("start_time", status.started_ms as i64),
+        ("create_time", wall_ms(status.created_ms) as i64),
+        ("start_time", wall_ms(status.started_ms) as i64),
         ("end_time", ended_ms),
         ("write_pause_ms", status.paused_ms as i64),
     ];

@@ -11,6 +11,7 @@ use crate::command::request::spec::{Command, Scope};
 use crate::command::service::replication::primary::ask_for_acks;
 use crate::repl::{Phase, Replica};
 use crate::session::ToldReplicas;
+use eagle_base::clock::steady_ms;
 use eagle_base::propagation::request;
 use eagle_core::store::{DATABASES_MAX, View};
 
@@ -60,8 +61,8 @@ fn setslot(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return Err(CommandError::new("ERR Missing timeout value"));
     }
     let until_ms = match timeout {
-        Some(timeout) => milliseconds(timeout, cx.now_ms)?,
-        None => Some(cx.now_ms + TIMEOUT_MS),
+        Some(timeout) => milliseconds(timeout, steady_ms())?,
+        None => Some(steady_ms() + TIMEOUT_MS),
     };
     if timeout.is_some() || cx.config.manners().sends_set_slot_to_replicas {
         let told = told.filter(|told| told.request == in_stream(slot, action));
@@ -135,7 +136,7 @@ fn tell_replicas(
         request,
         position,
         replicas,
-        since_ms: cx.now_ms,
+        since_ms: steady_ms(),
         until_ms,
     }))
 }
@@ -149,11 +150,13 @@ fn wait_for_replicas(
     if have_it >= told.replicas || cx.session.in_exec || cx.session.in_script {
         return Ok(None);
     }
-    if told.until_ms.is_some_and(|until_ms| cx.now_ms >= until_ms) {
+    if told
+        .until_ms
+        .is_some_and(|until_ms| steady_ms() >= until_ms)
+    {
         return Err(errors::NO_REPLICAS);
     }
-    let wait_ms = cx
-        .now_ms
+    let wait_ms = steady_ms()
         .saturating_sub(told.since_ms)
         .clamp(1, LOOK_MS_MAX);
     cx.session.told_replicas = Some(Box::new(told));

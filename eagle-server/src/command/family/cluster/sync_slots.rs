@@ -16,9 +16,9 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Flags, Traits};
 use crate::command::service::moves::{self, CAPABILITY, CONFIRMS, UNSAVED, change_copies};
-use crate::node::unix_ms;
 use crate::session::{Origin, ReplyMode, Routing};
 use bytes::Bytes;
+use eagle_base::clock::steady_ms;
 use eagle_base::propagation::request;
 use eagle_cluster::moves::{Inbound, Job, Phase, Role, Stage};
 use eagle_cluster::state::NOT_NOW;
@@ -251,7 +251,7 @@ fn go_on(cx: &mut Context<'_>, job: &Arc<Job>, word: &str, args: Args<'_>) -> Ou
         ("PAUSED", Phase::Streaming) => {
             job.advance(Phase::Paused);
             if let Some(inbound) = &mut cx.session.import {
-                inbound.asked_ms = unix_ms();
+                inbound.asked_ms = steady_ms();
             }
         }
         ("FAILOVER-GRANTED", Phase::Paused) => job.advance(Phase::Granted),

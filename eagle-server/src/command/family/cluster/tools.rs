@@ -6,6 +6,7 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Flags, Traits};
 use crate::command::service::key_names;
+use eagle_base::clock::steady_ms;
 use eagle_cluster::NodeId;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -115,7 +116,7 @@ pub(super) const HOTKEYS: Command = Command::new(
 fn hot_keys(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cluster(cx)?;
     let sampler = &cx.node.monitors.key_samples;
-    sampler.want(cx.now_ms + SAMPLING_MS);
+    sampler.want(steady_ms() + SAMPLING_MS);
     let (hot, _) = sampler.ranking();
     cx.out.map(2);
     cx.out.bulk("public");

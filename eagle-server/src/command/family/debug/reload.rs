@@ -6,6 +6,7 @@ use crate::command::service::own_files::{self, Unfit};
 use crate::command::service::saving::{self, Present, SaveError};
 use crate::node::{Node, unix_ms};
 use crate::session::{PauseMode, PausedBy};
+use eagle_base::clock::steady_ms;
 use eagle_base::process::threads::offload;
 use eagle_persist::aof::{AofPlace, FoundFiles};
 use eagle_persist::lineage::LOADING;
@@ -88,7 +89,7 @@ fn run_alone(
     // A server that shuts down must not save an incomplete dataset, and nobody else may see it.
     let _held = node.shutdown.hold_dataset();
     node.pause
-        .start(PausedBy::Server, u64::MAX, PauseMode::All, unix_ms());
+        .start(PausedBy::Server, u64::MAX, PauseMode::All, steady_ms());
     let done = catch_unwind(AssertUnwindSafe(|| work(node)));
     node.pause.end(PausedBy::Server);
     done.unwrap_or(Err("ERR"))

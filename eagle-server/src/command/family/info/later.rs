@@ -4,6 +4,7 @@ use super::process::one_line;
 use crate::command::request::context::Context;
 use crate::session::{Census, PauseMode, PausedBy};
 use eagle_acl::Reason;
+use eagle_base::clock::steady_ms;
 use eagle_metrics::info::Report;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -75,17 +76,17 @@ fn pause(report: &mut Report, cx: &Context<'_>) {
         (PausedBy::Server, "shutdown_in_progress"),
         (PausedBy::Failover, "failover_in_progress"),
     ];
-    let pause = &cx.node.pause;
+    let (pause, now_ms) = (&cx.node.pause, steady_ms());
     let reason = REASONS
         .iter()
-        .find(|(by, _)| pause.is_asked_by(*by, cx.now_ms));
+        .find(|(by, _)| pause.is_asked_by(*by, now_ms));
     let cluster = cx.node.cluster.as_ref();
     let is_moving = cluster.is_some_and(|cluster| !cluster.jobs.paused.lock().is_empty());
-    let (actions, left_ms) = match pause.current(cx.now_ms) {
+    let (actions, left_ms) = match pause.current(now_ms) {
         None if is_moving => ("write", 0),
         None => ("none", 0),
-        Some((until_ms, PauseMode::Write)) => ("write", until_ms - cx.now_ms),
-        Some((until_ms, PauseMode::All)) => ("all", until_ms - cx.now_ms),
+        Some((until_ms, PauseMode::Write)) => ("write", until_ms - now_ms),
+        Some((until_ms, PauseMode::All)) => ("all", until_ms - now_ms),
     };
     let otherwise = ["none", "slot_migration_in_progress"][usize::from(is_moving)];
     report.field("paused_reason", reason.map_or(otherwise, |(_, name)| name));

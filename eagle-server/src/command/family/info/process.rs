@@ -4,6 +4,7 @@ use crate::command::notify::clock::lru_clock;
 use crate::command::request::context::Context;
 use crate::memory::density::uncounted_client_bytes;
 use crate::session::Census;
+use eagle_base::clock::steady_ms;
 use eagle_base::config::topic::Supervision;
 use eagle_base::config::{Choice, Differences};
 use eagle_core::text::human_bytes::human_bytes;
@@ -86,7 +87,7 @@ pub(super) fn server(report: &mut Report, cx: &Context<'_>) {
     if ends_ms != 0 {
         report.field(
             "shutdown_in_milliseconds",
-            ends_ms as i64 - cx.now_ms as i64,
+            ends_ms as i64 - steady_ms() as i64,
         );
     }
     super::later::server(report, cx);

@@ -9,6 +9,7 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::{Forwarding, Timeout};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
 use crate::session::Awaited;
+use eagle_base::clock::steady_ms;
 use eagle_base::config::special::EventClasses;
 use eagle_core::store::{End, Kind};
 
@@ -59,7 +60,7 @@ pub(super) const BLMOVEM: Command = Command::new(
 fn blmovem(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (source, destination) = (args.word()?, args.word()?);
     let ends = (parse_end(args.word()?)?, parse_end(args.word()?)?);
-    let deadline_ms = blocking::seconds_in(cx.config.manners(), args.word()?, cx.now_ms)?;
+    let deadline_ms = blocking::seconds_in(cx.config.manners(), args.word()?, steady_ms())?;
     let batch = Batch::parse(ends, args)?;
     if batch.transfer(cx, source, destination)? {
         return Ok(Flow::Done);

@@ -10,6 +10,7 @@ use crate::command::request::forwarding::{Forwarding, Timeout};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
 use crate::session::Awaited;
 use crate::tracking::Maker;
+use eagle_base::clock::steady_ms;
 use eagle_base::config::special::EventClasses;
 use eagle_core::store::End;
 use eagle_core::store::Kind;
@@ -123,7 +124,7 @@ pub(super) const BLMOVE: Command = Command::new(
 fn blmove(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let keys = (args.word()?, args.word()?);
     let ends = (parse_end(args.word()?)?, parse_end(args.word()?)?);
-    let deadline_ms = blocking::seconds_in(cx.config.manners(), args.word()?, cx.now_ms)?;
+    let deadline_ms = blocking::seconds_in(cx.config.manners(), args.word()?, steady_ms())?;
     transfer_or_wait(cx, args.argv(), keys, ends, deadline_ms)
 }
 
@@ -157,7 +158,7 @@ pub(super) const BRPOPLPUSH: Command = Command::new(
 
 fn brpoplpush(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let keys = (args.word()?, args.word()?);
-    let deadline_ms = blocking::seconds_in(cx.config.manners(), args.word()?, cx.now_ms)?;
+    let deadline_ms = blocking::seconds_in(cx.config.manners(), args.word()?, steady_ms())?;
     transfer_or_wait(cx, args.argv(), keys, (End::Tail, End::Head), deadline_ms)
 }
 

@@ -9,6 +9,7 @@ use crate::command::request::keys::{KeyRef, KeyRefs};
 use crate::command::request::spec::{
     BeginSearch, Categories, Command, Docs, FindKeys, Flags, KeyFlags, KeySpec, Scope,
 };
+use eagle_base::clock::steady_ms;
 
 const KEY_FLAGS: KeyFlags = KeyFlags::all(&[KeyFlags::RO, KeyFlags::ACCESS]);
 
@@ -102,7 +103,7 @@ fn read(cx: &mut Context<'_>, args: Args<'_>, is_group: bool) -> Outcome {
     let caller = Caller {
         is_group,
         in_script: cx.session.in_script,
-        now_ms: cx.now_ms,
+        now_ms: steady_ms(),
         manners: cx.config.manners(),
     };
     let request = ReadRequest::parse(args, caller)?;

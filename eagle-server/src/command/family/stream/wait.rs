@@ -8,10 +8,11 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::node::Node;
 use crate::session::{Answer, Awaited, ReadyKey};
-use eagle_base::clock::until_after;
+use eagle_base::clock::unix_ms;
 use eagle_core::resp::Protocol;
 use eagle_core::store::{Kind, StreamId};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::watch;
 
 const GROUP_GONE: CommandError =
@@ -97,12 +98,14 @@ async fn with_alarm(
     // Each look that finds nothing sets the next time.
     let mut is_set = true;
     loop {
-        let at_ms = *due.borrow_and_update();
+        // Streams store their delivery times by the wall clock.
+        let at_ms = due.borrow_and_update().saturating_add(1);
+        let left = Duration::from_millis(at_ms.saturating_sub(unix_ms()));
         tokio::select! {
             biased;
             answer = &mut answer => return answer,
             Ok(()) = due.changed() => is_set = true,
-            () = tokio::time::sleep(until_after(at_ms)), if is_set => {
+            () = tokio::time::sleep(left), if is_set => {
                 is_set = false;
                 node.blocked.post([key.clone()]);
             }

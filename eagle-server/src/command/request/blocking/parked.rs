@@ -3,7 +3,7 @@
 use super::{Blocked, Wait, WaitHere, give_up};
 use crate::node::{Node, Thread};
 use crate::session::{Answer, Waiter};
-use eagle_base::clock::{unix_ms, until_after};
+use eagle_base::clock::{steady_ms, until_after};
 use eagle_cluster::lossless::Ticket;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -114,7 +114,7 @@ impl Timeouts {
     /// Returns the next deadline.
     fn end_due(&self, node: &Node) -> Option<u64> {
         let mut state = self.state.lock();
-        let later = state.waiters.split_off(&(unix_ms(), 0));
+        let later = state.waiters.split_off(&(steady_ms(), 0));
         let next_ms = later.keys().next().map(|(deadline_ms, _)| *deadline_ms);
         let due = std::mem::replace(&mut state.waiters, later);
         state.timer_ms = next_ms;

@@ -1,4 +1,4 @@
-//! How long a command waits: its timeout as a deadline.
+//! How long a command waits: its timeout as a deadline of the steady clock.
 
 use crate::command::request::errors::CommandError;
 use eagle_base::config::{Dialect, Manners};

@@ -30,7 +30,7 @@ use crate::node::Thread;
 use crate::session::{Answer, ClientInfo, Routing, Session};
 use bytes::Bytes;
 use eagle_acl::Identity;
-use eagle_base::clock::unix_ms;
+use eagle_base::clock::{steady_ms, unix_ms};
 use eagle_cluster::proxy::{Dialect, Fate, Redirection, encode, failure};
 use eagle_cluster::route::Route;
 use eagle_core::text::integer;
@@ -110,7 +110,7 @@ impl Waiting {
     /// `None` if the command does not wait.
     pub fn of(dispatch: &Dispatch<'_, '_>) -> Option<Waiting> {
         let (batch, session, request) = (&*dispatch.batch, &*dispatch.session, dispatch.request);
-        let (entry, argv, now_ms) = (request.entry, request.argv, batch.now_ms);
+        let (entry, argv, now_ms) = (request.entry, request.argv, batch.steady_ms);
         let (timeout, deadline_ms) = match entry.command.forwarding() {
             Forwarding::Wait(timeout) => {
                 let at = timeout_at_word(timeout, argv)?;
@@ -258,7 +258,7 @@ impl Waiting {
             && let Some(deadline_ms) = self.deadline_ms
             && is_timeout(&words[timeout.position], timeout.is_ms)
         {
-            let left_ms = deadline_ms.saturating_sub(unix_ms()).max(1);
+            let left_ms = deadline_ms.saturating_sub(steady_ms()).max(1);
             let left = if timeout.is_ms {
                 left_ms.to_string()
             } else {

@@ -1,6 +1,7 @@
 //! Checks of the archive that this node writes to or follows. They rest on the reports of `eagledb archive` and `eagledb standby`.
 
 use super::Case;
+use eagle_base::clock::unix_ms;
 use eagle_metrics::health::{Finding, Reason};
 use std::sync::atomic::Ordering;
 
@@ -43,7 +44,7 @@ pub(super) fn behind(case: &Case<'_>) -> Option<Finding> {
 
 pub(super) fn gap(case: &Case<'_>) -> Option<Finding> {
     let ended_ms = case.node.archiving().report.lock().gap_end_ms;
-    let age_ms = case.now_ms.saturating_sub(ended_ms);
+    let age_ms = unix_ms().saturating_sub(ended_ms);
     (is_archived(case) && age_ms < GAP_SHOWN_MS).then(|| {
         let detail = format!(
             "A gap has ended, or a new timeline has begun, {} s ago.",

@@ -25,7 +25,7 @@ pub(crate) use stalls::sample_disk_waits;
 
 use crate::node::Node;
 use crate::session::PausedBy;
-use eagle_base::clock::unix_ms;
+use eagle_base::clock::{steady_ms, unix_ms};
 use eagle_base::config::Config;
 use eagle_base::process::descriptors;
 use eagle_metrics::health::{Finding, Judgement, Measured, Reason, Refusals};
@@ -90,7 +90,7 @@ pub fn judge(node: &Node) -> ReleasedJudgement {
 
 /// What is wrong with `node` now.
 pub(crate) fn examine(node: &Node) -> Judgement {
-    let now_ms = unix_ms();
+    let now_ms = steady_ms();
     let findings = match node.is_serving.load(Ordering::Acquire) {
         false => vec![not_serving(Some(node))],
         true => {
@@ -103,7 +103,7 @@ pub(crate) fn examine(node: &Node) -> Judgement {
             CHECKS.iter().filter_map(|check| check(&case)).collect()
         }
     };
-    Judgement::of(&node.health, findings, now_ms / 1000)
+    Judgement::of(&node.health, findings, unix_ms() / 1000)
 }
 
 /// The only finding until clients are served. There is no node while the pool is being opened.

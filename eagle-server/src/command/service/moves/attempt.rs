@@ -5,7 +5,8 @@ use super::link::{Link, call_with_slots, silence};
 use super::outgoing::Outgoing;
 use super::{CAPABILITY, CONFIRMS, Cause, Failure, UNSAVED, pause, refusal, safety};
 use crate::command::request::types::pieces::STEP_BYTES;
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
+use eagle_base::clock::steady_ms;
 use eagle_cluster::Cluster;
 use eagle_cluster::moves::{Job, Phase};
 use eagle_cluster::state::NOT_NOW;
@@ -91,7 +92,7 @@ impl<'a> Attempt<'a> {
         link.list_as_export()?;
         let mut status = job.status();
         status.retries += u32::from(!status.message.is_empty());
-        status.started_ms = unix_ms();
+        status.started_ms = steady_ms();
         drop(status);
         let mut out = Outgoing::default();
         match safety::is_saved(&node.config.snapshot()) {
@@ -362,7 +363,7 @@ impl<'a> Attempt<'a> {
             return Err(unexpected());
         };
         (self.heard.anything, self.heard_at) = (true, Instant::now());
-        self.job.status().heard_ms = unix_ms();
+        self.job.status().heard_ms = steady_ms();
         match (&word.to_ascii_uppercase()[..], self.job.phase()) {
             (b"ACK" | b"CAPA", _) if rest.contains(&Reply::Bulk(CAPABILITY.into())) => {
                 self.heard.capability = true;

@@ -55,7 +55,7 @@ fn load(node: &Node, job: &Job, codes: &[&[u8]]) -> Result<(), Failure> {
     if job.is_over() {
         return Err(Failure::Stopped);
     }
-    if node.following.is_replica() || node.holds_own_writes(unix_ms()) {
+    if node.following.is_replica() || node.holds_own_writes() {
         return Err(Failure::Passing(
             Cause::Other,
             "This node takes no writes now".into(),

@@ -2,8 +2,9 @@
 
 use super::outgoing::Outgoing;
 use super::{Cause, Failure};
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
 use crate::session::ClientInfo;
+use eagle_base::clock::steady_ms;
 use eagle_base::propagation::request;
 use eagle_cluster::moves::{Job, Phase, Role};
 use eagle_cluster::outbound::{BlockingClient, Dial};
@@ -102,7 +103,7 @@ impl<'a> Link<'a> {
             own.to_string(),
             Some(peer),
             socket.as_raw_fd(),
-            unix_ms(),
+            steady_ms(),
         );
         client.sends_slots.store(true, Relaxed);
         client.set_user(&self.node.acl.primary());

@@ -5,7 +5,8 @@
 //! is repeated, for new replicas, and so that a replica notices if a restart of its primary has ended the import. The list is
 //! only for operators: [`replicas`](super::replicas) hides the keys.
 
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
+use eagle_base::clock::steady_ms;
 use eagle_base::config::Differences;
 use eagle_base::propagation::request;
 use eagle_cluster::moves::{Job, Phase, Role, parse_ranges, ranges_text};
@@ -34,7 +35,7 @@ pub(super) struct Listing {
 impl Listing {
     /// Tells the replicas of this node's imports, and ends the listed imports that no primary will end.
     pub fn renew(&mut self, node: &Node, cluster: &Cluster) {
-        let (topology, active, now_ms) = (cluster.topology(), cluster.jobs.active(), unix_ms());
+        let (topology, active, now_ms) = (cluster.topology(), cluster.jobs.active(), steady_ms());
         let primary = topology.my_primary().map(|index| topology.node(index).id);
         let has_changed = std::mem::replace(&mut self.primary, primary) != primary;
         let timeout_ms = u64::from(node.config.load().replication.repl_timeout) * 1000;
@@ -54,7 +55,7 @@ impl Listing {
         }
         // While writes are paused, the stream must not grow.
         if Differences::of(&node.config.load()).replicas_list_imports
-            && node.pause.current(now_ms).is_none()
+            && node.pause.present().is_none()
         {
             self.tell(node, of_role(Role::Target), now_ms);
         }
@@ -103,7 +104,7 @@ pub(super) fn hear(cluster: &Cluster, news: &str) -> Option<()> {
             let job = Job::new(name, Role::Replica, source, slots, REPEATED);
             cluster.jobs.add(&job);
         }
-        ("running", Some(job)) => job.status().heard_ms = unix_ms(),
+        ("running", Some(job)) => job.status().heard_ms = steady_ms(),
         ("success", job) => job?.advance(Phase::Success),
         ("failed", job) => drop(job?.fail(message)),
         _ => return None,

@@ -3,9 +3,10 @@
 //! A replica that was not there at the time lacks these commands, and so does a former primary. If it were elected, it would
 //! answer for keys that have left, or send clients away from keys that have arrived. So the commands are sent again.
 
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
 use crate::repl::Phase;
 use crate::session::PausedBy;
+use eagle_base::clock::steady_ms;
 use eagle_base::propagation::request;
 use eagle_cluster::Cluster;
 use eagle_cluster::config_file::OpenSlot;
@@ -26,7 +27,7 @@ impl Repeated {
     pub fn renew(&mut self, node: &Node, cluster: &Cluster) {
         // During a failover the stream must not grow, as its length has been announced.
         if !node.config.load().manners().sends_set_slot_to_replicas
-            || node.pause.is_asked_by(PausedBy::Failover, unix_ms())
+            || node.pause.is_asked_by(PausedBy::Failover, steady_ms())
         {
             return;
         }

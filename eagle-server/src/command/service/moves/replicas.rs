@@ -5,9 +5,10 @@
 //! Valkey runs that without harm, also from an append-only file. It names all such slots, so it can be repeated.
 
 use super::listing;
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
 use crate::repl::Phase;
 use crate::session::{Origin, PausedBy, Session};
+use eagle_base::clock::steady_ms;
 use eagle_base::propagation::request;
 use eagle_cluster::moves::{self, Job, Role, parse_ranges, ranges_text};
 use eagle_cluster::{Cluster, NodeId, SlotSet};
@@ -48,7 +49,7 @@ pub(super) fn announce_anew(node: &Node, cluster: &Cluster, known: &mut Vec<u64>
 
 fn tell(node: &Node, cluster: &Cluster, copies: &SlotSet) -> bool {
     // During a failover the stream must not grow, as its length has been announced.
-    if node.pause.is_asked_by(PausedBy::Failover, unix_ms()) {
+    if node.pause.is_asked_by(PausedBy::Failover, steady_ms()) {
         return false;
     }
     let topology = cluster.topology();

@@ -5,7 +5,8 @@ use super::listing::Listing;
 use super::open_slots::Repeated;
 use super::replicas::{announce, announce_anew};
 use super::{export, fetch, import, pause};
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
+use eagle_base::clock::steady_ms;
 use eagle_base::process::threads;
 use eagle_base::progress;
 use eagle_cluster::Cluster;
@@ -140,7 +141,7 @@ fn check(node: &Node, cluster: &Cluster, job: &Job) {
     });
     let timeout_ms = u64::from(node.config.load().replication.repl_timeout) * 1000;
     let heard_ms = job.status().heard_ms;
-    if job.role == Role::Target && unix_ms().saturating_sub(heard_ms) > timeout_ms {
+    if job.role == Role::Target && steady_ms().saturating_sub(heard_ms) > timeout_ms {
         job.break_off("Timed out after too long with no interaction");
     }
     let client = job.status().client.filter(|_| job.is_over());

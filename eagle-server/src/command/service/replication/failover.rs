@@ -13,6 +13,7 @@ use super::follow::{become_primary, become_replica_by_order};
 use crate::node::Node;
 use crate::repl::{Handover, HandoverPhase, Phase, Replica};
 use crate::session::{PauseMode, PausedBy};
+use eagle_base::clock::steady_ms;
 use eagle_base::config::special::PrimaryAddress;
 use eagle_core::store::{Access, Guard};
 use std::sync::Arc;
@@ -39,7 +40,7 @@ pub fn find(node: &Node, address: &PrimaryAddress) -> Option<Arc<Replica>> {
 }
 
 /// Starts a failover. The caller has locked all slots.
-pub fn begin(node: &Node, handover: Handover, now_ms: u64) {
+pub fn begin(node: &Node, handover: Handover) {
     match &handover.target {
         Some(PrimaryAddress { host, port }) => {
             tracing::info!("FAILOVER requested to {host}:{port}.")
@@ -48,7 +49,7 @@ pub fn begin(node: &Node, handover: Handover, now_ms: u64) {
     }
     node.failover.begin(handover);
     let (by, mode) = (PausedBy::Failover, PauseMode::Write);
-    node.pause.start(by, u64::MAX, mode, now_ms);
+    node.pause.start(by, u64::MAX, mode, steady_ms());
 }
 
 /// Aborts it: this node stays a primary, or becomes one again. The caller has locked all slots.

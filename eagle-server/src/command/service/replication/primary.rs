@@ -4,8 +4,8 @@
 use super::failover;
 use super::older_replicas;
 use crate::command::service::saving;
+use crate::node::Node;
 use crate::node::shutdown::{Scheduled, ShutdownRequest};
-use crate::node::{Node, unix_ms};
 use crate::repl::{Batch, Phase, Replica, Terms};
 use crate::session::PausedBy;
 use eagle_base::clock::{steady_ms, steady_s};
@@ -40,7 +40,7 @@ impl Rounds {
         }
         // A replica's stream is that of its primary, which has pings already. And during a FAILOVER the stream must
         // not grow, as its length has been announced.
-        let is_quiet = node.pause.is_asked_by(PausedBy::Failover, unix_ms())
+        let is_quiet = node.pause.is_asked_by(PausedBy::Failover, steady_ms())
             || node.is_demoted()
             || node.following.is_replica();
         if !is_quiet {
@@ -178,7 +178,7 @@ pub fn catch_up(node: &Node, scheduled: Scheduled) {
     const LOOK: Duration = Duration::from_millis(10);
     let timeout = Duration::from_secs(node.config.load().process.shutdown_timeout.into());
     let (started, shutdown) = (Instant::now(), &node.shutdown);
-    let until_ms = unix_ms() + timeout.as_millis() as u64;
+    let until_ms = steady_ms() + timeout.as_millis() as u64;
     let (mut is_still, mut is_told) = (false, false);
     let mut turn = Turn::default();
     while started.elapsed() < timeout && shutdown.stands(scheduled) {

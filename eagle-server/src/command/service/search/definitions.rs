@@ -212,7 +212,7 @@ pub(in crate::command) fn share(node: &Node, cluster: &Cluster, edits: &[Edit]) 
 
 pub(in crate::command) fn takes_writes(node: &Node) -> bool {
     let is_ready = node.is_serving.load(Ordering::Acquire) && node.loading.current().is_none();
-    is_ready && !node.following.is_replica() && !node.holds_own_writes(unix_ms())
+    is_ready && !node.following.is_replica() && !node.holds_own_writes()
 }
 
 /// Locks all slots outside a command, and makes the changes that `plan` returns. Returns false if the node takes no writes now,

@@ -5,7 +5,7 @@ use super::{Service, has_port};
 use crate::node::Node;
 use crate::node::services::{SentinelClients, SentinelEvent};
 use crate::session::{ClientInfo, ClientKind};
-use eagle_base::clock::unix_ms;
+use eagle_base::clock::steady_ms;
 use eagle_cluster::{Entrance, NodeIndex, Topology};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -161,7 +161,7 @@ pub(crate) fn send_away(node: &Node, client: &ClientInfo) {
         .sentinel
         .cluster_sentinel_name
         .is_empty();
-    if is_on && !client.is_node() && unix_ms().abs_diff(client.connected_at_ms) >= STAY_MIN_MS {
+    if is_on && !client.is_node() && steady_ms().abs_diff(client.connected_at_ms) >= STAY_MIN_MS {
         client.end_after_reply();
         node.services().sentinel_clients.lock().has_refused = true;
     }

@@ -92,7 +92,7 @@ pub(super) fn apply_libraries(node: &Node, cluster: &Cluster) -> bool {
     drop(state);
     let takes_writes = || {
         let is_ready = node.is_serving.load(Ordering::Acquire) && node.loading.current().is_none();
-        is_ready && !node.following.is_replica() && !node.holds_own_writes(unix_ms())
+        is_ready && !node.following.is_replica() && !node.holds_own_writes()
     };
     // A slow script may hold slots for long. Users and settings must not wait for it.
     if !takes_writes()

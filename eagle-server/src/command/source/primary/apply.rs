@@ -21,6 +21,7 @@ use crate::node::{Thread, unix_ms};
 use crate::repl::follow::Wire;
 use crate::repl::{History, Link, selected_word, tells_of_slots};
 use crate::session::{ClientInfo, Origin, Routing, Session};
+use eagle_base::clock::steady_ms;
 use eagle_base::propagation::filler::{padding, stand_in};
 use eagle_base::propagation::{Carried, Fate};
 use eagle_core::resp::{Ahead, Protocol, Writer};
@@ -111,7 +112,7 @@ impl<'t> Applier<'t> {
             own.to_string(),
             Some(peer),
             wire.descriptor(),
-            unix_ms(),
+            steady_ms(),
         );
         info.is_tls = wire.is_tls();
         info.is_primary.store(true, Relaxed);
