@@ -314,6 +314,7 @@ impl ClusterState {
             state.watch_own_links(holder);
             if holder.committed.is_some() && state.is_lossless() {
                 state.watch_replicas(holder);
+                state.tell_of_waits(holder);
                 state.send_probes(holder);
                 state.follow_voters(holder);
             }

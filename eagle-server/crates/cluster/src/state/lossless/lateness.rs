@@ -206,6 +206,29 @@ impl ClusterState {
         }
     }
 
+    /// Logs once why writers wait for a member that has been late for twice the timeout. Call it in each tick.
+    pub(super) fn tell_of_waits(&mut self, holder: &Holder) {
+        let ticks = (2 * self.lossless.settings.timeout_ms).div_ceil(TICK_MS);
+        for (id, Replica { lateness, .. }) in &holder.replicas {
+            if lateness.blamed_ticks != ticks
+                || !holder.latest.members.contains(id)
+                || !self.is_worth_waiting_for(holder, id)
+            {
+                continue;
+            }
+            let reason = match lateness.answers() {
+                true => "It is slow, and stays while it makes progress",
+                false => {
+                    "It is silent, and stays for up to a node timeout while another replica catches up"
+                }
+            };
+            let text = format!(
+                "Lossless failover: writers wait for {id}, the last synchronous replica. {reason}."
+            );
+            self.log(LogLevel::Warning, text);
+        }
+    }
+
     /// Whether this primary lacks a term, or is held up by a late replica with no end in sight.
     pub(super) fn is_stalled(&self) -> bool {
         let Some(holder) = self.holder().filter(|holder| holder.committed.is_some()) else {
