@@ -11,6 +11,7 @@
 #   EAGLEDB_FAILURE_KINDS     only these kinds of rounds, such as 'PowerCut Move' (tests/src/failures/trouble.rs)
 #   EAGLEDB_FAILURE_FIXED     if set, one cluster runs only the commands and faults that any Redis Cluster takes
 #   EAGLEDB_LOSSLESS          the same with `cluster-lossless yes`
+#   EAGLEDB_FAILURE_THREE     if set, clusters of three nodes lose a machine after each mishap
 #
 # Faults of the network take root, which makes network namespaces for them, and nft(8). For a comparison with the reference:
 #   EAGLEDB_FAILURE_FIXED=1 EAGLEDB_BIN=redis-server EAGLEDB_ARGS="--appendonly yes --appendfsync no" tests/lab/failures/run.sh 600
@@ -24,5 +25,8 @@ settings=drawn
 [[ $settings == drawn ]] || export EAGLEDB_PRESET=${EAGLEDB_PRESET:-none}
 [[ -z ${EAGLEDB_LOSSLESS:-} ]] || export EAGLEDB_FAILURE_SETTINGS=Lossless=yes
 
+test=with_${settings}_settings
+[[ -z ${EAGLEDB_FAILURE_THREE:-} ]] || test=with_three_nodes
+
 tests/setup.sh
-exec tests/run.sh one "failures::with_${settings}_settings" --nocapture
+exec tests/run.sh one "failures::$test" --nocapture

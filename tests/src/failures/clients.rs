@@ -188,7 +188,7 @@ impl<'a> Visitor<'a> {
                     continue;
                 }
             }
-            *node = self.rng.random_range(0..NODES);
+            *node = self.rng.random_range(0..self.addresses.count());
             return answer;
         }
         Answer::Unsent
@@ -199,7 +199,7 @@ impl<'a> Visitor<'a> {
         let mut pushes = Vec::new();
         let mut primary = self.task.shards[shard][0];
         if self.task.settings.forwards() && self.rng.random_bool(0.5) {
-            primary = self.rng.random_range(0..NODES);
+            primary = self.rng.random_range(0..self.addresses.count());
         }
         if self.task.settings.has(Setting::Namespaces) && self.rng.random_bool(0.7) {
             self.namespace = Some(KEYS_OF_ALL[shard]);

@@ -3,7 +3,8 @@
 //! Three primaries with one replica each, and perhaps a witness, run with some `settings` on a separate network (`network`,
 //! `site`). Clients append to lists and read them (`clients`), which are stored in all types (`shapes`). Other clients use job
 //! queues and split commands (`errands`) or make `transfers`, `listeners` cache and subscribe, and an `observer` asks each node for its
-//! role. Meanwhile nodes are killed, paused and cut off (`trouble`), and an administrator changes the cluster (`orders`).
+//! role. Meanwhile nodes are killed, paused and cut off (`trouble`), and an administrator changes the cluster (`orders`). A
+//! cluster of three nodes must also survive the `loss` of a machine.
 //!
 //! At the end of a round the network works and all processes run. Then all nodes must agree, each writer must be served, and
 //! replicas must equal their primaries. `checker` and `lossless` decide whether the settings admit these replies and losses.
@@ -14,6 +15,7 @@ mod clients;
 mod errands;
 mod history;
 mod listeners;
+mod loss;
 mod lossless;
 mod network;
 mod observer;

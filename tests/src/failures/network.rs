@@ -25,6 +25,8 @@ const LIMIT: Duration = Duration::from_secs(20);
 /// The output of a host with a slow connection. At full load, packets wait for up to half a second and are then
 /// dropped.
 const SLOW_LINE: &str = "tbf rate 1mbit burst 4kb latency 500ms";
+/// The output of a host with a narrow link, over which a large value takes seconds.
+const NARROW_LINE: &str = "tbf rate 100mbit burst 64kb latency 50ms";
 
 /// The present faults of the network.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,6 +37,17 @@ pub struct Conditions {
     pub lossy: BTreeSet<(Host, u8)>,
     /// Packets from these hosts are delayed.
     pub slow: BTreeSet<Host>,
+    /// These hosts have a narrow link.
+    pub narrow: BTreeSet<Host>,
+    /// No packets get from the first host to this TCP port of the second.
+    pub blocked: BTreeSet<(Host, Host, u16)>,
+}
+
+impl Conditions {
+    fn line(&self, host: Host) -> Option<&'static str> {
+        let slow = self.slow.contains(&host).then_some(SLOW_LINE);
+        slow.or(self.narrow.contains(&host).then_some(NARROW_LINE))
+    }
 }
 
 /// How to reach the hosts.
@@ -165,12 +178,11 @@ impl Network {
                 let text = format!("flush chain inet eagle input\n{rules}");
                 self.filter(host, &text).expect("nft knows these rules");
             }
-            let is_slow = conditions.slow.contains(&host);
-            if is_slow != self.conditions.slow.contains(&host) {
+            if conditions.line(host) != self.conditions.line(host) {
                 let name = self.hosts.name(&host.to_string());
-                let line = match is_slow {
-                    true => format!("add dev eth0 root {SLOW_LINE}"),
-                    false => "del dev eth0 root".to_owned(),
+                let line = match conditions.line(host) {
+                    Some(line) => format!("replace dev eth0 root {line}"),
+                    None => "del dev eth0 root".to_owned(),
                 };
                 run("tc", &format!("-n {name} qdisc {line}"), "").expect("tc knows tbf");
             }
@@ -228,7 +240,10 @@ fn rules(conditions: &Conditions, host: Host, address: impl Fn(Host) -> Ipv4Addr
     let lossy = conditions.lossy.iter().filter(|(to, _)| *to == host);
     let lossy =
         lossy.map(|(_, percent)| rule(format!("iif eth0 numgen random mod 100 < {percent}")));
-    cut.chain(lossy).collect()
+    let blocked = conditions.blocked.iter().filter(|(_, to, _)| *to == host);
+    let blocked = blocked
+        .map(|(from, _, port)| rule(format!("ip saddr {} tcp dport {port}", address(*from))));
+    cut.chain(lossy).chain(blocked).collect()
 }
 
 fn ip(line: &str) -> Result<(), String> {
@@ -275,7 +290,7 @@ mod tests {
         let conditions = Conditions {
             cut: [(0, 1), (2, 1), (1, 2)].into(),
             lossy: [(2, 30)].into(),
-            slow: BTreeSet::new(),
+            ..Conditions::default()
         };
         let rules = |host| {
             rules(&conditions, host, |host| {

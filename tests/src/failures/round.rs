@@ -9,10 +9,11 @@ use super::clients::{LIMIT, LISTS, Task, Visitor, key};
 use super::errands::{Errand, WORKER_LIMIT, add_outcomes, check_errands};
 use super::history::{History, Micros, Node, Outcome, Read, Sight};
 use super::listeners::Listener;
+use super::loss::Loss;
 use super::lossless::check_lossless;
 use super::observer::observe;
 use super::settings::{Setting, Settings};
-use super::site::{CLIENTS, HEAL_LIMIT, NODE_TIMEOUT_MS, NODES, Site, Work};
+use super::site::{CLIENTS, HEAL_LIMIT, NODE_TIMEOUT_MS, Site, Work};
 use super::trouble::{Kind, Plan};
 use crate::{KEYS_OF_ALL, wait_until};
 
@@ -26,6 +27,7 @@ const WRITERS: [(usize, bool); 3] = [(CLIENTS[0], false), (CLIENTS[0], true), (C
 pub struct Round {
     pub history: History,
     errands: Vec<Errand>,
+    loss: Option<Loss>,
     /// When the faults began.
     pub trouble: Micros,
     /// The longest time in which clients that reach the majority could not write to some shard.
@@ -46,6 +48,11 @@ impl Round {
             .any(|shard| history.has_failover(shard, 0));
         if is_lossless {
             findings.faults.extend(check_lossless(history));
+        }
+        if let Some(loss) = &self.loss {
+            let sights = history.sights.iter().filter(|sight| sight.end < loss.at);
+            let was_prompt = have_answered(&Vec::from_iter(sights.cloned()));
+            findings.faults.extend(loss.fault(is_lossless, was_prompt));
         }
         if is_lossless || history.is_orderly || !has_failover {
             findings
@@ -79,7 +86,7 @@ pub fn run(site: &mut Site, plan: &Plan, number: usize, shards: &[Vec<Node>]) ->
         has_moves: plan.kind == Kind::Move,
         ..History::default()
     };
-    let mut errands = Vec::new();
+    let (mut errands, mut loss) = (Vec::new(), None);
     let addresses = site.addresses.clone();
     let (mut trouble, mut settled, mut end) = (0, Vec::new(), 0);
     let (next_cached, mut listeners) = (&AtomicUsize::new(0), Vec::new());
@@ -102,7 +109,7 @@ pub fn run(site: &mut Site, plan: &Plan, number: usize, shards: &[Vec<Node>]) ->
         if task.work == Work::Everything {
             let author = visitor(0, CLIENTS[number % CLIENTS.len()]);
             others.push(scope.spawn(move || author.outdate(next_cached)));
-            listening.extend((0..NODES).map(|node| {
+            listening.extend((0..addresses.count()).map(|node| {
                 let addresses = &addresses;
                 scope.spawn(move || vec![Listener::run(task, node, addresses, next_cached)])
             }));
@@ -138,7 +145,7 @@ pub fn run(site: &mut Site, plan: &Plan, number: usize, shards: &[Vec<Node>]) ->
             let filler = visitor(0, CLIENTS[0]);
             others.push(scope.spawn(move || filler.fill()));
         }
-        let observers: Vec<_> = (0..NODES)
+        let observers: Vec<_> = (0..addresses.count())
             .map(|node| {
                 let addresses = &addresses;
                 scope.spawn(move || observe(task, node, addresses))
@@ -146,7 +153,7 @@ pub fn run(site: &mut Site, plan: &Plan, number: usize, shards: &[Vec<Node>]) ->
             .collect();
         sleep(CALM);
         trouble = task.now();
-        history.cuts = plan.carry_out(site, task.begun);
+        (history.cuts, loss) = plan.carry_out(site, task.begun);
         settled = site.settle();
         served.store(0, Ordering::Relaxed);
         sleep(CALM);
@@ -176,6 +183,7 @@ pub fn run(site: &mut Site, plan: &Plan, number: usize, shards: &[Vec<Node>]) ->
     );
     Round {
         errands,
+        loss,
         longest_without_primary: longest_gap(&history, end),
         history,
         trouble,
@@ -209,7 +217,7 @@ fn have_answered(sights: &[Sight]) -> bool {
 /// All lists, as returned by each node of their shard.
 fn last(site: &Site, task: &Task) -> Vec<Read> {
     let mut last = Vec::new();
-    for node in 0..NODES {
+    for node in 0..site.addresses.count() {
         let has = |list: &usize| task.shards[list % KEYS_OF_ALL.len()].contains(&node);
         for list in (0..LISTS).filter(has) {
             let start = task.now();

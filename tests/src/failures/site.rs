@@ -1,4 +1,5 @@
-//! The cluster: three primaries with one replica each on six hosts, and more hosts for a witness and for clients.
+//! The cluster: three primaries with one replica each on six hosts, and more hosts for a witness and for clients. Or one primary
+//! with two replicas, which then has the lists of all three shards.
 
 use std::io;
 use std::net::SocketAddr;
@@ -62,6 +63,11 @@ pub struct Addresses {
 }
 
 impl Addresses {
+    /// The number of nodes with data.
+    pub fn count(&self) -> usize {
+        self.nodes.len().min(NODES)
+    }
+
     pub fn of(&self, node: Node) -> SocketAddr {
         self.nodes[node]
     }
@@ -114,6 +120,23 @@ impl Addresses {
 impl Site {
     /// Starts the cluster. `name` tells it from the other sites of this process.
     pub fn start(name: &str, preset: Preset, settings: Settings, work: Work) -> Site {
+        let count = NODES + usize::from(settings.has(Setting::Witness));
+        Site::with_nodes(count, name, preset, settings, work)
+    }
+
+    /// Starts `cluster-form 1 2`.
+    pub fn three_nodes(preset: Preset) -> Site {
+        let settings = Settings::parse("Forming=yes").expect("this setting exists");
+        Site::with_nodes(3, "three", preset, settings, Work::Lists)
+    }
+
+    fn with_nodes(
+        count: usize,
+        name: &str,
+        preset: Preset,
+        settings: Settings,
+        work: Work,
+    ) -> Site {
         let network = Network::named(&format!("{name}-"), HOSTS);
         let hosts = network.hosts.clone();
         let certificates = settings.has(Setting::Tls).then(Certificates::make);
@@ -131,7 +154,6 @@ impl Site {
                 .under(&under)
                 .settle()
         };
-        let count = NODES + usize::from(settings.has(Setting::Witness));
         let nodes: Vec<Server> = (0..count).map(prepare).collect();
         let address = |(node, server): (Node, &Server)| {
             SocketAddr::from((hosts.address(node), server.port()))
@@ -159,7 +181,9 @@ impl Site {
     /// Forms the cluster. Only the given `settings` are written to the configuration files, so that all other values come from the preset
     /// itself.
     fn form(&mut self, settings: Settings) {
-        let seeds = self.addresses.nodes[..NODES]
+        let count = self.addresses.count();
+        let layout = if count == NODES { "3 1" } else { "1 2" };
+        let seeds = self.addresses.nodes[..count]
             .iter()
             .map(SocketAddr::to_string);
         let seeds = seeds.collect::<Vec<_>>().join(" ");
@@ -168,7 +192,7 @@ impl Site {
             if node == WITNESS {
                 text += "cluster-witness yes\n";
             } else if settings.has(Setting::Forming) {
-                text += &format!("cluster-form 3 1 {seeds}\n");
+                text += &format!("cluster-form {layout} {seeds}\n");
             }
             std::fs::write(server.config_path(), text).expect("the directory is writable");
             server.start();
@@ -178,7 +202,7 @@ impl Site {
             self.run_tool("redis-cli", &line).success();
         }
         wait_until("the cluster to form", HEAL_LIMIT, || {
-            (0..NODES).all(|node| {
+            (0..count).all(|node| {
                 self.insist(node, "CLUSTER INFO")
                     .text()
                     .contains("cluster_state:ok")
@@ -325,7 +349,11 @@ fn shards(members: &[Member], addresses: &Addresses) -> Option<Vec<Vec<Node>>> {
         let nodes: Vec<Node> = nodes
             .map(|member| addresses.find(&member.address))
             .collect::<Option<_>>()?;
-        (nodes.len() == NODES / KEYS_OF_ALL.len()).then_some(nodes)
+        let copies = match addresses.count() {
+            NODES => NODES / KEYS_OF_ALL.len(),
+            all => all,
+        };
+        (nodes.len() == copies).then_some(nodes)
     };
     KEYS_OF_ALL.iter().map(shard_of).collect()
 }

@@ -10,9 +10,11 @@ use rand::{RngExt, SeedableRng};
 use rustix::process::Signal;
 
 use super::history::{Cut, Micros, Node};
+use super::loss::Loss;
 use super::network::{Conditions, Host};
 use super::settings::Setting;
 use super::site::{CLIENTS, HOSTS, NODE_TIMEOUT_MS, NODES, Site, WITNESS};
+use crate::damage::reboot;
 
 /// How long a fault lasts: from less than the node timeout to several times as long.
 const LENGTH_MS: RangeInclusive<u64> = 300..=9000;
@@ -56,6 +58,14 @@ pub enum Kind {
     NewVoters,
     /// The slot of some lists moves to another shard and back, perhaps amid a kill.
     Move,
+    /// A node is cut off for less than the node timeout.
+    Outage,
+    /// The primary sends a large value over a narrow link.
+    Narrow,
+    /// A firewall blocks one direction of a node's bus connections.
+    Firewall,
+    /// The wall clocks of some nodes step back or forward.
+    ClockStep,
 }
 
 impl Kind {
@@ -81,12 +91,16 @@ impl Kind {
         Kind::Move,
     ];
 
+    /// The kinds that leave all nodes alive. In a shard of three nodes, any machine is lost during or soon after them.
+    pub const MISHAPS: [Kind; 4] = [Kind::Outage, Kind::Narrow, Kind::Firewall, Kind::ClockStep];
+
     /// Whether a site has the network or the witness that this kind needs.
     pub fn is_possible(self, site: &Site) -> bool {
         match self {
             Kind::Apart | Kind::Mute | Kind::Deaf | Kind::Lossy | Kind::Slow => {
                 site.network.has_faults()
             }
+            _ if Kind::MISHAPS.contains(&self) => site.network.has_faults(),
             Kind::Reset => site.settings.has(Setting::Witness),
             _ => true,
         }
@@ -111,6 +125,10 @@ impl fmt::Display for Kind {
             Kind::Reset => "witness reset",
             Kind::NewVoters => "voters replaced",
             Kind::Move => "slot moved",
+            Kind::Outage => "short outage",
+            Kind::Narrow => "narrow link",
+            Kind::Firewall => "one-way firewall",
+            Kind::ClockStep => "clocks step",
         })
     }
 }
@@ -133,6 +151,15 @@ enum Fault {
     NewVoters,
     /// The lists of the first shard are in the second.
     Move(usize, usize),
+    Narrow(Node),
+    /// A client writes a large value to this primary, and waits for the reply until the event ends.
+    Large(Node),
+    /// Other nodes cannot reach the node's bus port. With `false`, the node cannot reach theirs.
+    Firewall(Node, bool),
+    /// The node's wall clock steps by so many milliseconds, and stays so.
+    ClockStep(Node, i64),
+    /// The node's machine loses power, until its shard serves without it.
+    Loss(Node),
 }
 
 /// A fault with its start and end, in milliseconds.
@@ -161,6 +188,10 @@ impl Plan {
             shards: shards.to_vec(),
         };
         let shard = rng.random_range(0..shards.len());
+        if Kind::MISHAPS.contains(&kind) {
+            plan.add_mishap(rng, &shards[shard]);
+            return plan;
+        }
         let [primary, replica] = shards[shard][..] else {
             panic!("a shard has two nodes");
         };
@@ -219,6 +250,39 @@ impl Plan {
         });
     }
 
+    fn add_mishap(&mut self, rng: &mut SmallRng, shard: &[Node]) {
+        // Faults of primaries are more interesting.
+        let [node, lost] = [0.5, 0.7].map(|odds| match rng.random_bool(odds) {
+            true => shard[0],
+            false => shard[rng.random_range(1..shard.len())],
+        });
+        let timeout_ms = u64::from(NODE_TIMEOUT_MS);
+        let mut loss_ms = rng.random_range(0..3 * timeout_ms);
+        match self.kind {
+            Kind::Outage => {
+                let length_ms = rng.random_range(timeout_ms / 4..timeout_ms * 3 / 4);
+                self.add(Fault::Part(Kind::Apart, vec![node]), 0, length_ms);
+                loss_ms = length_ms + loss_ms / 6;
+            }
+            Kind::Narrow => {
+                self.add(Fault::Narrow(shard[0]), 0, loss_ms + 1);
+                self.add(Fault::Large(shard[0]), 0, loss_ms);
+            }
+            Kind::Firewall => self.add(Fault::Firewall(node, rng.random()), 0, loss_ms + 1),
+            _ => {
+                for node in shard {
+                    let step_ms = rng.random_range(-600_000..=600_000);
+                    let at_ms = rng.random_range(0..=loss_ms);
+                    self.add(Fault::ClockStep(*node, step_ms), at_ms, 0);
+                }
+            }
+        }
+        if shard.len() > 2 {
+            self.add(Fault::Loss(lost), loss_ms, 0);
+        }
+        self.events.sort_by_key(|event| event.from_ms);
+    }
+
     fn add_several(&mut self, rng: &mut SmallRng, site: &Site) {
         let mut kinds = Kind::FAULTS.to_vec();
         kinds.retain(|kind| *kind != Kind::Several && kind.is_possible(site));
@@ -254,8 +318,8 @@ impl Plan {
             })
     }
 
-    /// Applies and removes all faults. Returns which nodes were cut off from the majority.
-    pub fn carry_out(&self, site: &mut Site, round_begun: Instant) -> Vec<Cut> {
+    /// Applies and removes all faults. Returns which nodes were cut off from the majority, and the result of a machine's loss.
+    pub fn carry_out(&self, site: &mut Site, round_begun: Instant) -> (Vec<Cut>, Option<Loss>) {
         let now = || round_begun.elapsed().as_micros() as Micros;
         let begun = Instant::now();
         let begins = self.events.iter().map(|event| (event.from_ms, event, true));
@@ -266,9 +330,12 @@ impl Plan {
         let mut moments: Vec<_> = begins.chain(ends).collect();
         moments.sort_by_key(|(at_ms, ..)| *at_ms);
         let mut active: Vec<&Fault> = Vec::new();
-        let mut cuts = Vec::new();
+        let (mut cuts, mut large, mut loss) = (Vec::new(), None, None);
         for (at_ms, event, begins) in moments {
-            std::thread::sleep(Duration::from_millis(at_ms).saturating_sub(begun.elapsed()));
+            // A loss follows at once when a large value is acknowledged.
+            if large.is_none() {
+                std::thread::sleep(Duration::from_millis(at_ms).saturating_sub(begun.elapsed()));
+            }
             let fault = &event.fault;
             match begins {
                 true => active.push(fault),
@@ -314,13 +381,34 @@ impl Plan {
                 }
                 (Fault::Pause(node), true) => site.nodes[*node].signal(Signal::STOP),
                 (Fault::Pause(node), false) => site.nodes[*node].signal(Signal::CONT),
-                _ => site.network.set(conditions(&active)),
+                (Fault::Large(node), true) => {
+                    let limit = Duration::from_millis(event.until_ms + 1);
+                    large = site.write_large(*node, limit, event.until_ms as usize);
+                }
+                (Fault::ClockStep(node, step_ms), true) => {
+                    site.insist(*node, &format!("DEBUG STEP-CLOCK {step_ms}"))
+                        .assert_ok();
+                }
+                (Fault::Large(_) | Fault::ClockStep(..), false) => {}
+                (Fault::Loss(node), true) => {
+                    let (at, others) =
+                        (now(), self.shards[0].iter().filter(|other| *other != node));
+                    site.network.set(conditions(&active, site));
+                    site.nodes[*node].kill9();
+                    reboot(&site.nodes[*node].dir().join("eagle.pool"));
+                    loss = Some(site.await_return(&Vec::from_iter(others.copied()), large, at));
+                }
+                (Fault::Loss(node), false) => {
+                    site.network.set(conditions(&active, site));
+                    site.nodes[*node].spawn();
+                }
+                _ => site.network.set(conditions(&active, site)),
             }
-            if begins && self.kind != Kind::Several {
+            if begins && self.kind != Kind::Several && !Kind::MISHAPS.contains(&self.kind) {
                 cuts = fault.cuts(now());
             }
         }
-        cuts
+        (cuts, loss)
     }
 }
 
@@ -392,7 +480,7 @@ fn some(rng: &mut SmallRng, first: Node) -> Vec<Host> {
 }
 
 /// The network's condition under some faults.
-fn conditions(active: &[&Fault]) -> Conditions {
+fn conditions(active: &[&Fault], site: &Site) -> Conditions {
     let mut conditions = Conditions::default();
     for fault in active {
         match fault {
@@ -401,6 +489,22 @@ fn conditions(active: &[&Fault]) -> Conditions {
                 conditions.lossy.extend(lossy);
             }
             Fault::Slow(hosts) => conditions.slow.extend(hosts),
+            Fault::Narrow(node) => _ = conditions.narrow.insert(*node),
+            Fault::Firewall(node, is_inbound) => {
+                for other in (0..site.nodes.len()).filter(|other| other != node) {
+                    let (from, to) = if *is_inbound {
+                        (other, *node)
+                    } else {
+                        (*node, other)
+                    };
+                    let bus_port = site.nodes[to].port() + 10_000;
+                    conditions.blocked.insert((from, to, bus_port));
+                }
+            }
+            Fault::Loss(node) => {
+                let others = (0..HOSTS).filter(|other| other != node);
+                (conditions.cut).extend(others.flat_map(|other| [(*node, other), (other, *node)]));
+            }
             Fault::Part(kind, side) => {
                 for other in (0..HOSTS).filter(|host| !side.contains(host)) {
                     for host in side {
@@ -444,6 +548,12 @@ impl fmt::Display for Plan {
                 Fault::ResetWitness => write!(f, "witness reset"),
                 Fault::NewVoters => write!(f, "replicas and witness replaced"),
                 Fault::Move(from, to) => write!(f, "lists of shard {from} in shard {to}"),
+                Fault::Narrow(node) => write!(f, "node {node} has a narrow link"),
+                Fault::Large(node) => write!(f, "a large value to node {node}"),
+                Fault::Firewall(node, true) => write!(f, "bus port of node {node} blocked"),
+                Fault::Firewall(node, false) => write!(f, "bus ports blocked for node {node}"),
+                Fault::ClockStep(node, ms) => write!(f, "clock of node {node} steps by {ms} ms"),
+                Fault::Loss(node) => write!(f, "node {node} loses power"),
             }?;
         }
         Ok(())

@@ -63,10 +63,8 @@ fn with_all_features_on() {
 fn with_drawn_settings() {
     let mut campaign = Campaign::new();
     let mut coverage = Coverage::default();
-    let mut kinds = [&Kind::FAULTS[..], &Kind::ORDERS].concat();
-    if let Ok(names) = std::env::var("EAGLEDB_FAILURE_KINDS") {
-        kinds.retain(|kind| names.contains(&format!("{kind:?}")));
-    }
+    let mut kinds = [&Kind::FAULTS[..], &Kind::ORDERS, &Kind::MISHAPS].concat();
+    keep_wanted(&mut kinds);
     let mut failed = Vec::new();
     let presets = Rotation::of_test().first(Preset::Cache);
     for clusters in 1.. {
@@ -90,6 +88,28 @@ fn with_drawn_settings() {
         }
     }
     assert!(failed.is_empty(), "there are findings with {failed:#?}");
+}
+
+/// The recommended layout, with each preset.
+#[test]
+fn with_three_nodes() {
+    let mut campaign = Campaign::new();
+    let mut kinds = Kind::MISHAPS.to_vec();
+    keep_wanted(&mut kinds);
+    let presets = [Preset::Durable, Preset::Cache].into_iter().cycle();
+    for (pass, preset) in presets.enumerate() {
+        println!("preset {}", preset.name());
+        campaign.run_rounds(&mut Site::three_nodes(preset), &kinds, kinds.len());
+        if campaign.is_over() && (pass > 0 || !is_whole()) {
+            return println!("{}", campaign.tally);
+        }
+    }
+}
+
+fn keep_wanted(kinds: &mut Vec<Kind>) {
+    if let Ok(names) = std::env::var("EAGLEDB_FAILURE_KINDS") {
+        kinds.retain(|kind| names.contains(&format!("{kind:?}")));
+    }
 }
 
 fn is_whole() -> bool {
