@@ -36,6 +36,7 @@ jobs:
         with:
           init-shell: none
       - run: git config --global --add safe.directory "$PWD"
+      - run: rustup component add clippy rustfmt
       - run: tests/setup.sh
       - run: tests/nightly.sh ${{ matrix.part }}
         env:

@@ -61,6 +61,19 @@ install_pages() {
   done < <(grep -oP '\]\(\K[^)#: ]+(?=[)#])' "$file")
 }
 
+# install_manual FOLDER PROGRAM: the pages. In place of the build from source, the README starts the program that is there.
+install_manual() {
+  install_pages "$1"
+  {
+    sed '/^## Run it$/q' README.md
+    echo
+    sed "s|@PROGRAM@|$2|" "$files/start.md"
+    echo
+    sed -n '/^A \[preset\]/,$p' README.md
+  } >"$1/README.md"
+  grep -q '^## Manual$' "$1/README.md" || { echo "the README's first sections have changed" >&2 && exit 1; }
+}
+
 "${tools}strip" --output-file="$work/eagledb" "$EAGLEDB_BIN"
 completion=$(sed "s/@DIRECTIVES@/$(directives)/" "$files/eagledb.bash")
 
@@ -73,7 +86,7 @@ install -D --mode 644 --target-directory "$root/lib/systemd/system" "$files"/*.s
 install -D --mode 644 LICENSE "$root/usr/share/doc/eagledb/copyright"
 eagle-server/package/notices.py >"$work/NOTICES"
 install --mode 644 "$work/NOTICES" "$root/usr/share/doc/eagledb/"
-install_pages "$root/usr/share/doc/eagledb"
+install_manual "$root/usr/share/doc/eagledb" eagledb
 install -D --mode 644 --target-directory "$root/usr/share/eagledb/monitoring" eagle-server/package/monitoring/*
 install -D --mode 644 /dev/stdin "$root/usr/share/bash-completion/completions/eagledb" <<<"$completion"
 install -D --mode 644 /dev/stdin "$root/usr/share/man/man1/eagledb.1.gz" < <(gzip -9n <"$files/eagledb.1")
@@ -83,7 +96,7 @@ name=eagledb-$version-linux-$machine
 mkdir "$work/tar/$name"
 cp "$work/eagledb" "$files/eagledb.conf" "$files"/*.service "$files/eagledb.1" LICENSE "$work/NOTICES" "$work/tar/$name"
 cp -r eagle-server/package/monitoring "$work/tar/$name"
-install_pages "$work/tar/$name"
+install_manual "$work/tar/$name" ./eagledb
 tar --create --gzip --owner 0 --group 0 --mode go=u-w --directory "$work/tar" --file "$out/$name.tar.gz" "$name"
 
 mkdir "$root/DEBIAN"

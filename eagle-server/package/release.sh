@@ -3,7 +3,7 @@
 #
 # usage: eagle-server/package/release.sh TAG [FOLDER]     (default: target/TAG)
 #   TAG                v and the version in Cargo.toml
-#   ARCHITECTURES      default: amd64 arm64. The image is for this machine's, which must be among them
+#   ARCHITECTURES      default: amd64 arm64. This machine's must be among them. For the other, Docker needs emulation
 #   EAGLEDB_BIN_amd64  a binary with `vendored-openssl` that is built already; the same for arm64
 #   IMAGE              the image's name in the chart, without its tag; default: eagledb
 #   DEBIAN_IMAGE       another base for the image
@@ -68,8 +68,12 @@ make_packages() {
 }
 
 make_image() {
-  docker/image-from-binary.sh "$binary" "$image"
-  docker save "$image" | gzip >"$image_file"
+  local architecture
+  for architecture in "${architectures[@]}"; do
+    dpkg-deb --extract "$files/eagledb_${version}_$architecture.deb" "$work/$architecture"
+    ARCHITECTURE=$architecture docker/image-from-binary.sh "$work/$architecture/usr/bin/eagledb" "$image"
+    docker save "$image" | gzip >"$files/eagledb-$version-image-$architecture.tar.gz"
+  done
 }
 
 make_chart() {
@@ -82,11 +86,16 @@ make_notes() {
   cat >"$files/NOTES.md" <<END
 # EagleDB $version
 
+Download the tarball for your machine, and unpack it. $(sed 's|@PROGRAM@|./eagledb|' eagle-server/package/files/start.md)
+
+## Files
+
 Built from commit $(git rev-parse HEAD). Check the files with \`sha256sum --check --ignore-missing SHA256SUMS\`.
 
 - The tarballs and Debian packages include the manual. They need $(dpkg-deb --field "$files/eagledb_${version}_$own.deb" Depends | cut -d , -f 1).
 - OpenSSL is built in, so its fixes come only with a new release of EagleDB.
-- \`docker load --input ${image_file##*/}\` adds the image \`$image\`, which the Helm chart \`eagledb-$version.tgz\` uses.
+- The Helm chart \`eagledb-$version.tgz\` uses the image \`$image\`. \`docker load --input ${image_file##*/}\` adds it without a
+  registry.
 - \`alerts.yml\` has rules for Prometheus, and \`grafana.json\` a dashboard.
 
 END
@@ -101,6 +110,7 @@ make_checksums() {
 }
 
 try_tarball() {
+  eagle-server/package/test-start.sh "$binary"
   # With CI=true, the test cannot be skipped.
   CI=true EAGLEDB_BIN=$binary tests/run.sh one tutorial:: | tee "$work/tutorial.log"
   grep -q '^test tutorial::.* ok$' "$work/tutorial.log" || fail "the tutorial has not run"
@@ -110,12 +120,15 @@ try_package() {
   eagle-server/package/test.sh "$files/eagledb_${version}_$own.deb"
 }
 
+try_crates() {
+  eagle-server/package/test-crates.sh --debug
+}
+
 # The tutorial's nodes start each other, which qemu-user cannot do. So ARM has its own trial.
 try_arm() {
   local name=eagledb-$version-linux-aarch64
   is_arm_wanted || return 0
   tar --extract --directory "$work" --file "$files/$name.tar.gz"
-  dpkg-deb --extract "$files/eagledb_${version}_arm64.deb" "$work/arm64"
   cmp "$work/$name/eagledb" "$work/arm64/usr/bin/eagledb"
   check_commit "${runner[@]}" "$work/$name/eagledb"
   EAGLEDB_BIN=$work/$name/eagledb tests/lab/arm/run.sh --server
@@ -137,7 +150,7 @@ try_chart() {
   [[ $(helm template "$files/eagledb-$version.tgz") == *"$image"* ]] || fail "the chart does not use $image"
 }
 
-for step in check_inputs make_{packages,image,chart,notes,checksums} try_{tarball,package,arm,image,chart}; do
+for step in check_inputs make_{packages,image,chart,notes,checksums} try_{tarball,package,crates,arm,image,chart}; do
   echo "== ${step/_/ }"
   $step
 done

@@ -1,5 +1,7 @@
 # Build it from docker/Dockerfile, and push it to a registry that your nodes can read.
 image: eagledb:latest
+# Empty is the default of Kubernetes.
+imagePullPolicy: ""
 imagePullSecrets: []
 
 # The shape of the cluster, which `helm upgrade` changes. There are shards * (1 + replicas) pods. Automatic failover needs three shards,
@@ -106,5 +108,27 @@ storage:
 # With limits.memory, maxmemory is (limit - 128 MiB) / 1.5. Without it, the preset cache takes requests.memory, or else 1Gi. That preset
 # also fits storage.size by the same rule.
 resources: {}
+
+# These apply to the nodes and to the jobs.
 nodeSelector: {}
 tolerations: []
+priorityClassName: ""
+# Each replaces the chart's own context, which fits the restricted Pod Security Standard. That has the user and group 999, except on
+# OpenShift, which assigns its own numbers.
+podSecurityContext: {}
+containerSecurityContext: {}
+
+# These apply only to the nodes.
+podAnnotations: {}
+podLabels: {}
+affinity: {}
+# Empty spreads the pods over machines and zones, where that is possible.
+topologySpreadConstraints: []
+serviceAccountName: ""
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# The Service to which clients connect first. They must also reach the address of each pod.
+service:
+  annotations: {}

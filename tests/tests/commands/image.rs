@@ -21,12 +21,19 @@ impl Image {
         for name in ["eagledb", "redis-server", "valkey-server"] {
             symlink(binary::eagledb(), programs.path().join(name)).unwrap();
         }
-        let id = programs.path().join("id");
+        let image = Image { programs };
+        image.add("id", "echo ${USER_ID:-999}");
+        image
+    }
+
+    /// Adds a shell script as a program. Returns its path.
+    fn add(&self, name: &str, script: &str) -> String {
+        let path = self.programs.path().join(name).display().to_string();
         // Written by another process, so that no thread here passes on a descriptor which would keep it from being run.
-        let script = "printf '#!/bin/sh\\necho 999\\n' >\"$0\"";
-        tool::run("sh", &["-c", script, id.to_str().unwrap()], "", LIMIT).success();
-        fs::set_permissions(id, fs::Permissions::from_mode(0o755)).unwrap();
-        Image { programs }
+        let write = "rm -f \"$0\" && printf '#!/bin/sh\\n%s\\n' \"$1\" >\"$0\"";
+        tool::run("sh", &["-c", write, &path, script], "", LIMIT).success();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+        path
     }
 
     /// The value of a directive in a server that the entry point starts by `words`, and then the test's own options.
@@ -85,4 +92,25 @@ fn the_client_of_valkey_takes_its_password() {
         "ping",
     ];
     assert_eq!(tool::run("env", &line, "", LIMIT).success(), "PONG\n");
+}
+
+/// Stand-ins for `setpriv` and `find` play the capabilities, so that the test needs no root.
+#[test]
+fn root_becomes_the_servers_user_as_far_as_it_may() {
+    let image = Image::new();
+    let server = image.add("redis-server", "echo runs as $(id -u)");
+    let path = format!("PATH={}:/usr/bin:/bin", image.programs.path().display());
+    let entry = input("docker/entrypoint.sh").display().to_string();
+    let switches = "shift 4 && USER_ID=999 exec \"$@\"";
+    for (setpriv, find, program, user) in [
+        (switches, "true", "redis-server", 999),
+        (switches, "true", &server, 999),
+        (switches, "false", "redis-server", 999),
+        ("false", "false", "redis-server", 0),
+    ] {
+        image.add("setpriv", setpriv);
+        image.add("find", find);
+        let said = tool::run("env", &[&path, "USER_ID=0", &entry, program], "", LIMIT).success();
+        assert!(said.contains(&format!("runs as {user}\n")), "{said}");
+    }
 }

@@ -127,16 +127,38 @@ automountServiceAccountToken: false
 imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
 nodeSelector: {{ toJson .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ . | quote }}
+{{- end }}
+{{- with .Values.podSecurityContext }}
+securityContext: {{ toJson . }}
+{{- else }}
 securityContext:
   runAsNonRoot: true
+  {{- if not (.Capabilities.APIVersions.Has "security.openshift.io/v1") }}
   runAsUser: 999
   runAsGroup: 999
   fsGroup: 999
+  {{- end }}
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
+{{- end }}
 {{- with (.Values.tls).secret }}
 volumes:
   - {name: tls, secret: {secretName: {{ . | quote }}}}
+{{- end }}
+{{- end -}}
+
+{{/* The same for their containers. */}}
+{{- define "eagledb.containerSettings" -}}
+image: {{ .Values.image | quote }}
+{{- with .Values.imagePullPolicy }}
+imagePullPolicy: {{ . }}
+{{- end }}
+{{- with .Values.containerSecurityContext }}
+securityContext: {{ toJson . }}
+{{- else }}
+securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
 {{- end }}
 {{- end -}}
 

@@ -75,7 +75,7 @@ spec:
       {{- end }}
       containers:
         - name: {{ $name }}
-          image: {{ $.Values.image | quote }}
+          {{- include "eagledb.containerSettings" $ | nindent 10 }}
           {{- $script := list "bash" "-c" ($.Files.Get "files/job.sh") "job.sh" "run" }}
           {{- $key := empty $task.store.keySecret | ternary list (list "--key-file" "/run/archive/key") }}
           args: {{ concat $script $task.words $key (list $task.store.url) | toRawJson }}
@@ -89,7 +89,6 @@ spec:
           envFrom:
             - secretRef: {name: {{ . | quote }}}
           {{- end }}
-          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           resources: {{ $task.store.resources | default dict | toJson }}
           volumeMounts:
             - {name: work, mountPath: /work}

@@ -26,7 +26,7 @@ spec:
       restartPolicy: Never
       containers:
         - name: {{ $task }}
-          image: {{ $.Values.image | quote }}
+          {{- include "eagledb.containerSettings" $ | nindent 10 }}
           args: [bash, -c, {{ $.Files.Get "files/job.sh" | toRawJson }}, job.sh, {{ $task }}]
           env:
             - {name: NAME, value: {{ include "eagledb.name" $ | quote }}}
@@ -40,7 +40,6 @@ spec:
             - {name: MAXMEMORY, value: {{ include "eagledb.maxmemory" $ | quote }}}
             {{- end }}
             {{- include "eagledb.secrets" $ | nindent 12 }}
-          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {cpu: "1", memory: 256Mi}}
           {{- if ($.Values.tls).secret }}
           volumeMounts:

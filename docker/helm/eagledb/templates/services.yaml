@@ -22,6 +22,9 @@ kind: Service
 metadata:
   name: {{ include "eagledb.name" . }}
   labels: {{- include "eagledb.labels" . | nindent 4 }}
+  {{- with (.Values.service).annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 spec:
   selector: {{- include "eagledb.labels" . | nindent 4 }}
   ports:

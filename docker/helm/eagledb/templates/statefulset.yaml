@@ -23,15 +23,30 @@ spec:
     matchLabels: {{- include "eagledb.labels" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "eagledb.labels" . | nindent 8 }}
+      labels: {{- merge (include "eagledb.labels" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
     spec:
       {{- $pod := include "eagledb.podSettings" . | fromYaml }}
       {{- if .Values.storage.sharedMemory }}
       {{- $_ := set $pod "volumes" (append ($pod.volumes | default list) (dict "name" "shm" "emptyDir" (dict "medium" "Memory"))) }}
       {{- end }}
+      {{- with .Values.extraVolumes }}
+      {{- $_ := set $pod "volumes" (concat ($pod.volumes | default list) .) }}
+      {{- end }}
       {{- toYaml $pod | nindent 6 }}
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ . | quote }}
+      {{- end }}
+      {{- with .Values.affinity }}
+      affinity: {{ toJson . }}
+      {{- end }}
       terminationGracePeriodSeconds: 60
       topologySpreadConstraints:
+        {{- range .Values.topologySpreadConstraints }}
+        - {{ toJson . }}
+        {{- else }}
         {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
         - topologyKey: {{ . }}
           maxSkew: 1
@@ -39,9 +54,10 @@ spec:
           labelSelector:
             matchLabels: {{- include "eagledb.labels" $ | nindent 14 }}
         {{- end }}
+        {{- end }}
       containers:
         - name: eagledb
-          image: {{ .Values.image | quote }}
+          {{- include "eagledb.containerSettings" $ | nindent 10 }}
           args: {{ include "eagledb.args" . }}
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
@@ -51,6 +67,9 @@ spec:
             {{- include "eagledb.secrets" . | nindent 12 }}
             {{- with .Values.sentinelPasswordSecret }}
             - {name: SENTINEL_PASSWORD, valueFrom: {secretKeyRef: {name: {{ . | quote }}, key: password}}}
+            {{- end }}
+            {{- range .Values.extraEnv }}
+            - {{ toJson . }}
             {{- end }}
           ports:
             - {name: client, containerPort: 6379}
@@ -71,7 +90,6 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             successThreshold: 3
-          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             - {name: data, mountPath: /data}
@@ -80,6 +98,9 @@ spec:
             {{- end }}
             {{- if (.Values.tls).secret }}
             - {name: tls, mountPath: /run/tls, readOnly: true}
+            {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
             {{- end }}
   volumeClaimTemplates:
     - metadata:
