@@ -100,6 +100,12 @@ impl Kind {
             Kind::Apart | Kind::Mute | Kind::Deaf | Kind::Lossy | Kind::Slow => {
                 site.network.has_faults()
             }
+            // The instants of an archive and the validity of certificates are times of the wall clock.
+            Kind::ClockStep
+                if site.settings.has(Setting::Archive) || site.settings.has(Setting::Tls) =>
+            {
+                false
+            }
             _ if Kind::MISHAPS.contains(&self) => site.network.has_faults(),
             Kind::Reset => site.settings.has(Setting::Witness),
             _ => true,
