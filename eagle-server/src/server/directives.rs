@@ -82,9 +82,10 @@ fn follow_modules_at_replicas(node: &Node) {
     });
 }
 
-/// Tells the readers of index definitions which rules a new index gets.
+/// Tells the readers of index definitions which rules a new index gets, and whether to leave out unreadable ones.
 fn follow_term_rules(node: &Node) {
     fn apply(search: &Search) {
+        eagle_persist::index_notes::skip_unreadable(search.search_skip_unreadable_indexes);
         TermRules::configure(TermRules {
             stem_bytes_min: search.search_min_stem_len,
             sound_bytes_min: search.search_min_phonetic_term_len,
@@ -92,7 +93,11 @@ fn follow_term_rules(node: &Node) {
         });
     }
     apply(&node.config.added().load().search);
-    let names = &["search-min-stem-len", "search-min-phonetic-term-len"];
+    let names = &[
+        "search-min-stem-len",
+        "search-min-phonetic-term-len",
+        "search-skip-unreadable-indexes",
+    ];
     node.config.on_apply_added(names, |change| {
         apply(&change.new.added.search);
         Ok(())
@@ -234,7 +239,7 @@ pub(super) fn follow_config(node: &Arc<Node>) {
         Ok(())
     });
     command::foreign_nodes::restore(node);
-    command::sharing::secret::start(node);
+    command::sharing::secret::follow_password(node);
     let Some(cluster) = node.cluster.as_ref().map(Arc::downgrade) else {
         return;
     };

@@ -82,6 +82,7 @@ impl ClientInfo {
             + self.query_bytes.load(RELAXED)
             + self.query_room_bytes.load(RELAXED)
             + self.multi_bytes()
+            + self.fieldset_bytes.load(RELAXED)
             + ENTRY_BYTES * entries
     }
 }

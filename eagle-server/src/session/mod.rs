@@ -4,6 +4,7 @@ mod blocked;
 mod caching;
 mod census;
 mod destinations;
+mod fieldsets;
 mod handover;
 mod hangup;
 mod hot_keys;
@@ -30,6 +31,7 @@ pub use blocked::{Answer, Arrival, Awaited, BlockedTable, Claim, ReadyKey, Waite
 pub use caching::{Caching, CachingFlags};
 pub(crate) use census::{Census, LastCensus};
 pub(crate) use destinations::SlotPair;
+pub(crate) use fieldsets::Fieldsets;
 pub use handover::{Handover, Taker, Words};
 pub(crate) use hangup::without_gone;
 pub use hangup::{has_hung_up, hung_up};
@@ -150,6 +152,7 @@ pub struct Session {
     pub(crate) ends_multi: Cell<bool>,
     /// The client asked for the Lua debugger, which would roll back what scripts write.
     pub wants_debugger: bool,
+    pub(crate) fieldsets: Fieldsets,
 
     // Transactions and scripts.
     /// The open transaction, between MULTI and EXEC.
@@ -274,6 +277,7 @@ impl Session {
             closing: false,
             awaits_end: false,
             wants_debugger: false,
+            fieldsets: Fieldsets::default(),
             asks_of_script_since: Cell::new(None),
             lock_wait: LockWait::default(),
             handover: Handover::default(),

@@ -72,6 +72,7 @@ pub struct ClientInfo {
     /// Commands queued in MULTI; -1 without MULTI.
     multi: AtomicI64,
     multi_bytes: AtomicUsize,
+    pub(super) fieldset_bytes: AtomicUsize,
     watching: AtomicUsize,
     pub query_bytes: AtomicUsize,
     pub query_room_bytes: AtomicUsize,
@@ -197,6 +198,7 @@ impl ClientInfo {
             last_command: AtomicUsize::new(usize::MAX),
             multi: AtomicI64::new(-1),
             multi_bytes: AtomicUsize::new(0),
+            fieldset_bytes: AtomicUsize::new(0),
             watching: AtomicUsize::new(0),
             query_bytes: AtomicUsize::new(0),
             query_room_bytes: AtomicUsize::new(0),

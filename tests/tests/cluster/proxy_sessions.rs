@@ -522,3 +522,30 @@ fn a_long_pipeline_without_replies_runs_after_its_client_has_closed() {
         owner.call(&["INCRBY", "foo", "0"]).int() == 5000
     });
 }
+
+#[test]
+fn conditions_and_fieldsets_go_with_their_requests() {
+    let cluster = Cluster::forwarding();
+    let mut client = cluster.nodes[0].client();
+    let mut call = |line: &str| client.call(&Vec::from_iter(line.split(' ')));
+    call("HIMPORT PREPARE user name").assert_ok();
+    for key in KEYS_OF_ALL {
+        call(&format!("SET {{{key}}}version 1")).assert_ok();
+        call(&format!("HIMPORT SET {key} user Ada")).assert_ok();
+        for (version, name) in [(2, "Ada"), (1, "Grace")] {
+            call("MULTI").assert_ok();
+            call(&format!("HIMPORT SET {key} user Grace")).assert_no_error();
+            let replies = call(&format!("EXEC IFEQ {{{key}}}version {version}"));
+            assert_eq!(replies.is_nil(), version == 2, "{replies:?}");
+            assert_eq!(call(&format!("HGET {key} name")).text(), name);
+        }
+        // Only the condition has a key.
+        call("MULTI").assert_ok();
+        call("PING").assert_no_error();
+        assert_eq!(call(&format!("EXEC XX {key}")).items().len(), 1);
+    }
+    call("MULTI").assert_ok();
+    call("DEL bar").assert_no_error();
+    assert!(call("EXEC XX foo").expect_error().contains("CROSSSLOT"));
+    assert_eq!(call("EXISTS bar").int(), 1);
+}

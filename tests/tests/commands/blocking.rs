@@ -471,3 +471,24 @@ fn a_parked_client_times_out_sends_more_and_hangs_up() {
     assert!(receive(&mut patient) == format!("queue {long}"));
     assert_eq!(patient.call(&["LPOP", "queue"]).text(), "left");
 }
+
+#[test]
+fn bzmove_takes_a_partial_batch_and_passes_it_on() {
+    let server = server();
+    let [mut client, mut mover, mut popper] = [(); 3].map(|()| server.client());
+    send(
+        &mut mover,
+        &["BZMOVE", "ready", "taken", "MAX", "0", "COUNT", "5"],
+    );
+    send(&mut popper, &["BZPOPMIN", "taken", "0"]);
+    wait_blocked(&mut client, 2);
+    assert_eq!(client.call(&["ZADD", "ready", "1", "a", "2", "b"]).int(), 2);
+    let moved = mover.receive_within(PATIENCE).unwrap();
+    let names = moved.items().iter().map(|pair| pair.items()[0].text());
+    assert_eq!(Vec::from_iter(names), ["b", "a"]);
+    assert_eq!(
+        popper.receive_within(PATIENCE).unwrap().items()[1].text(),
+        "a"
+    );
+    assert_eq!(client.call(&["EXISTS", "ready"]).int(), 0);
+}

@@ -151,6 +151,9 @@ fn replicas_of_redis_7_get_later_payloads_and_commands_in_their_own_form() {
         "ZADD a 0.1 x 2 y inf z",
         "ZMOVE a b MAX COUNT 2",
         "ZMOVEMEMBER a b MEMBERS 1 x",
+        "BZMOVE b a MIN 0",
+        "HIMPORT PREPARE user name town",
+        "HIMPORT SET 2 user Ada London",
         "COPY 1 0 DB 1",
         "SET 0 new",
         "MOVE 0 1 REPLACE",
@@ -168,7 +171,7 @@ fn replicas_of_redis_7_get_later_payloads_and_commands_in_their_own_form() {
 #[test]
 fn directives_are_accepted_unless_ignoring_them_is_unsafe() {
     let text = "cluster-bus-port-protected-mode no\nhash-min-template-entries 4\nbitmap-default-roaring no\npreload-file \"\"\n\
-        rdbcompression zstd\nforkless-policy prefer-forkless\ncluster-replica-no-failover if-empty\n";
+        off-cpu-tracking yes\nrdbcompression zstd\nforkless-policy prefer-forkless\ncluster-replica-no-failover if-empty\n";
     let server = Launch::eagledb()
         .config_file(text)
         .cluster_node(15_000)

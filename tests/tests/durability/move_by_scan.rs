@@ -389,9 +389,9 @@ pub fn proxy(port_of: impl Fn(usize) -> u16 + Send + 'static, change: fn(&mut [u
     port
 }
 
-/// Renames the lines of the databases in a reply to INFO.
+/// Renames the lines of the databases and of the role in a reply to INFO.
 fn hide_databases(bytes: &mut [u8]) {
-    for line in ["\ndb0:keys=", "\ndb3:keys="] {
+    for line in ["\ndb0:keys=", "\ndb3:keys=", "\nrole:"] {
         for at in Vec::from_iter(memchr::memmem::find_iter(bytes, line)) {
             bytes[at + 1] = b'x';
         }

@@ -23,24 +23,27 @@ fn run(command: &str, server: &Server, path: &Path, options: &[&str]) -> Finishe
     admin::run(&[&[command, "-p", &port, path.to_str().unwrap()], options].concat())
 }
 
-fn number(number: u32) -> Vec<u8> {
+pub fn number(number: u32) -> Vec<u8> {
     [&[2, 0x80][..], &number.to_be_bytes()].concat()
 }
 
-fn string(bytes: &[u8]) -> Vec<u8> {
+pub fn string(bytes: &[u8]) -> Vec<u8> {
     [&[5, 0x80][..], &(bytes.len() as u32).to_be_bytes(), bytes].concat()
 }
 
-/// A snapshot with the record of a module, and a hash whose field `n` is 7.
-fn snapshot(name: &str, version: u64, values: &[Vec<u8>]) -> Vec<u8> {
+pub fn module_id(name: &str, version: u64) -> Vec<u8> {
     const LETTERS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let name = name.chars().fold(0, |id, letter| {
         id << 6 | LETTERS.find(letter).unwrap() as u64
     });
-    let (head, id) = (b"REDIS0009\xf7\x81", (name << 10 | version).to_be_bytes());
+    [&[0x81], &(name << 10 | version).to_be_bytes()[..]].concat()
+}
+
+/// A snapshot with the record of a module, and a hash whose field `n` is 7.
+fn snapshot(name: &str, version: u64, values: &[Vec<u8>]) -> Vec<u8> {
     [
-        &head[..],
-        &id,
+        &b"REDIS0009\xf7"[..],
+        &module_id(name, version),
         &number(1),
         &values.concat(),
         b"\0\x04\x01k\x01\x01n\x017\xff",
@@ -49,20 +52,21 @@ fn snapshot(name: &str, version: u64, values: &[Vec<u8>]) -> Vec<u8> {
     .concat()
 }
 
-/// The index `shop` of Redis 8.8, with the alias `store` and the field `n` of this type.
-fn of_redis(field_type: u32) -> Vec<u8> {
+/// The tagged values of a record, given as words.
+pub fn values(record: &str) -> Vec<Vec<u8>> {
     let value = |word: &str| match word {
         "1.0" => [&[4][..], &1f64.to_le_bytes()].concat(),
         _ => word
             .parse()
             .map_or_else(|_| string(format!("{word}\0").as_bytes()), number),
     };
+    record.split_whitespace().map(value).collect()
+}
+
+/// The index `shop` of Redis 8.8, with the alias `store` and the field `n` of this type.
+fn of_redis(field_type: u32) -> Vec<u8> {
     let record = format!("1 shop 83 1 n 0 {field_type} 0 0 HASH 1 k 0 0 0 0 1.0 0 0 0 1 store");
-    snapshot(
-        "ft_index0",
-        26,
-        &Vec::from_iter(record.split(' ').map(value)),
-    )
+    snapshot("ft_index0", 26, &values(&record))
 }
 
 /// The index `store` with the numeric field `n`, and a supplement that is longer than the reader's buffer.

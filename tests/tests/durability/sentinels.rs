@@ -339,10 +339,21 @@ fn move_goes_into_a_shard_without_sentinels_and_back_without_losing_a_write() {
         ])
         .success()
     };
+    wait_watches(&sentinel, &redis);
+    let other_port = Port::claim();
+    let misnamed = (preset::eagledb().option("cluster-sentinel-name", "other"))
+        .option("cluster-sentinel-port", &other_port.number().to_string())
+        .start();
+    call(&misnamed, "CLUSTER ADDSLOTSRANGE 0 16383").assert_ok();
+    let (from, to) = (redis.address(), misnamed.address());
+    let said = admin::run(&["move", "--from", &from, "--to", &to, "--check"]).failure();
+    assert!(
+        said.contains("Clients ask for the service 'data'"),
+        "{said}"
+    );
     let last = std::thread::scope(|scope| {
         let writer = scope.spawn(|| count_up(&sentinel, &stop));
         let moves = scope.spawn(|| {
-            wait_watches(&sentinel, &redis);
             let said = go(&redis, &nodes[2]);
             assert!(said.contains("The sentinels announce it"), "{said}");
             assert_eq!(named_port(&sentinel), nodes[0].port());

@@ -461,6 +461,11 @@ impl Info {
         self.text("role") == "master"
     }
 
+    /// Whether the server says that it is no primary. A proxy may leave out the role.
+    pub fn says_it_is_replica(&self) -> bool {
+        !matches!(self.text("role"), "" | "master")
+    }
+
     /// Whether the server is a replica that has its primary's data and receives the replication stream.
     pub fn is_linked(&self) -> bool {
         self.text("master_link_status") == "up"

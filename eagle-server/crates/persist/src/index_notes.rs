@@ -8,9 +8,33 @@ use eagle_search::Error;
 use eagle_search::foreign::{Item, ValkeyRecord, redis_dictionaries, redis_indexes};
 use eagle_search::schema::Schema;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// The most memory for the values of Redis's record, which has only definitions.
 const RECORD_BYTES_MAX: usize = 256 << 20;
+
+static SKIPS_UNREADABLE: AtomicBool = AtomicBool::new(false);
+
+/// Sets whether this process leaves out the indexes of Redis if it cannot read them, instead of refusing the data.
+pub fn skip_unreadable(skips: bool) {
+    SKIPS_UNREADABLE.store(skips, Relaxed);
+}
+
+/// Passes on the error of a definition, or logs it if such indexes are to be left out.
+fn unless_skipped(read: Result<Vec<Schema>, Error>) -> Result<Vec<Schema>, Error> {
+    match read {
+        Err(error) if SKIPS_UNREADABLE.load(Relaxed) => {
+            tracing::warn!("Search indexes of Redis are left out: {error}. Create them with FT.CREATE");
+            Ok(Vec::new())
+        }
+        Err(error) => Err(format!(
+            "{error}. To take the keys without Redis's indexes, use `eagledb move --without-indexes`, or set \
+             `search-skip-unreadable-indexes yes`"
+        )
+        .into()),
+        read => read,
+    }
+}
 
 /// The definitions in the notes that have been read so far.
 #[derive(Default)]
@@ -44,7 +68,7 @@ impl IndexNotes {
             None => return Ok(false),
         };
         taken.map(|()| true).map_err(|error| {
-            let text = format!("A search index cannot be loaded: {error}. Drop it at the source (FT.DROPINDEX keeps the keys), and save again");
+            let text = format!("A search index cannot be loaded: {error}. You can also drop it at the source (FT.DROPINDEX keeps the keys), and save again");
             io::Error::new(io::ErrorKind::Unsupported, text)
         })
     }
@@ -94,7 +118,7 @@ impl IndexNotes {
                 items,
                 ..
             }) => {
-                let schemas = read(version, &items)?;
+                let schemas = unless_skipped(read(version, &items))?;
                 self.schemas
                     .extend(schemas.into_iter().map(|schema| (0, schema)));
                 Ok(())
@@ -105,14 +129,15 @@ impl IndexNotes {
     }
 }
 
-/// The definition in Redis's FT._RESTOREIFNX: the tagged values of one index, as its record has them.
-pub fn redis_definition(version: u16, bytes: &[u8]) -> Result<Schema, Error> {
+/// The definition in Redis's FT._RESTOREIFNX: the tagged values of one index, as its record has them. `None` if the index is left
+/// out.
+pub fn redis_definition(version: u16, bytes: &[u8]) -> Result<Option<Schema>, Error> {
     const DAMAGED: &str = "the definition is damaged";
     let (mut cursor, mut items) = (Cursor::new(bytes), vec![Item::Number(1)]);
     while !cursor.is_empty() {
         items.push(read_item(&mut cursor).ok_or(DAMAGED)?);
     }
-    Ok(redis_indexes(version, &items)?.pop().ok_or(DAMAGED)?)
+    Ok(unless_skipped(redis_indexes(version, &items))?.pop())
 }
 
 /// [`eagle_rdb::module_fields`] lists the tags.

@@ -53,8 +53,17 @@ pub(super) fn explained(name: &str) -> &'static str {
         "ft_index0" | "ft_invidx" | "ft_tagidx" | "Vk-Search" => " (search)",
         "MBbloom--" | "bloomfltr" => " (Bloom filters)",
         "MBbloomCF" => " (cuckoo filters)",
+        "CMSk-TYPE" => " (count-min sketches)",
         "TSDB-TYPE" => " (time series)",
         _ => "",
+    }
+}
+
+/// The end of a sentence that refuses data of the module type `name`.
+pub(super) fn why_refused(name: &str) -> &'static str {
+    match super::module_type::has_type(name) {
+        true => ", in a version that EagleDB cannot read",
+        false => ", and EagleDB has no modules",
     }
 }
 

@@ -177,6 +177,11 @@ pub fn has_module(name: &str) -> bool {
     modules().iter().any(|module| module.is_called(name))
 }
 
+/// Whether a version of the module type of this name is built in.
+pub(crate) fn has_type(name: &str) -> bool {
+    registered().iter().any(|of| of.codec.name == name)
+}
+
 /// A registered type.
 #[derive(Debug)]
 pub struct ModuleType {

@@ -154,7 +154,7 @@ impl fmt::Display for ReadError {
                 if let Some(key) = key {
                     write!(f, " at the key '{}'", key.escape_ascii())?;
                 }
-                f.write_str(", and EagleDB has no modules")
+                f.write_str(module::why_refused(name))
             }
             ReadError::Checksum { expected, found } => write!(
                 f,

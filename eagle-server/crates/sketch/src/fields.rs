@@ -14,12 +14,16 @@ pub enum Field {
     Text(Vec<u8>),
     /// A string: this header, and then a part of the value.
     Table(Vec<u8>, Range<u64>),
+    /// A string of this length, which [`cells`](crate::count_min::files::cells) computes.
+    Cells(u64),
 }
 
 /// The origin of the fields of a value, and the destination of its pieces.
 pub trait Input {
     type Fault;
 
+    /// The version in the value's module type.
+    fn version(&self) -> u16;
     fn number(&mut self) -> Result<u64, Self::Fault>;
     fn double(&mut self) -> Result<f64, Self::Fault>;
     fn string(&mut self) -> Result<Vec<u8>, Self::Fault>;

@@ -120,6 +120,7 @@ impl Key {
         };
         let whole = |field| match field {
             Field::Table(header, table) => Field::Text([header, value.read(table)].concat()),
+            Field::Cells(len) => Field::Text(count_min::files::cells(value, 0..len)),
             field => field,
         };
         kind.fields(value).into_iter().map(whole).collect()
@@ -128,6 +129,7 @@ impl Key {
     /// The key that fields make, unless they are refused.
     pub(crate) fn load(kind: Kind, fields: Vec<Field>) -> Option<Key> {
         let mut loading = Loading {
+            version: u16::from(kind == Kind::CountMin && fields.len() > 4),
             fields: fields.into_iter(),
             value: Vec::new(),
             table: Vec::new(),
@@ -150,6 +152,7 @@ impl Key {
 }
 
 struct Loading {
+    version: u16,
     fields: std::vec::IntoIter<Field>,
     value: Vec<u8>,
     table: Vec<u8>,
@@ -157,6 +160,10 @@ struct Loading {
 
 impl Input for Loading {
     type Fault = ();
+
+    fn version(&self) -> u16 {
+        self.version
+    }
 
     fn number(&mut self) -> Result<u64, ()> {
         match self.fields.next() {
@@ -203,7 +210,7 @@ pub(crate) fn damage(key: &mut Key, place: usize, bits: u64) {
     };
     let count = fields.len();
     match &mut fields[place % count] {
-        Field::Number(number) => *number ^= bits,
+        Field::Number(number) | Field::Cells(number) => *number ^= bits,
         Field::Double(number) => *number = f64::from_bits(number.to_bits() ^ bits),
         Field::Text(text) | Field::Table(text, _) => match text.get_mut(place / count) {
             Some(byte) => *byte ^= bits as u8,

@@ -62,7 +62,7 @@ impl Kind {
             Kind::Bloom => bloom::files::fields(value),
             Kind::ValkeyBloom => bloom::files::valkey_fields(value),
             Kind::Cuckoo => cuckoo::files::fields(value),
-            Kind::CountMin => count_min::fields(value),
+            Kind::CountMin => count_min::files::fields(value),
             Kind::TopK => top_k::files::fields(value),
             Kind::TDigest => t_digest::files::fields(value),
         }
@@ -74,7 +74,7 @@ impl Kind {
             Kind::Bloom => bloom::files::load(input),
             Kind::ValkeyBloom => bloom::files::load_valkey(input),
             Kind::Cuckoo => cuckoo::files::load(input),
-            Kind::CountMin => count_min::load(input),
+            Kind::CountMin => count_min::files::load(input),
             Kind::TopK => top_k::files::load(input),
             Kind::TDigest => t_digest::files::load(input),
         }
@@ -94,7 +94,7 @@ impl Kind {
         let header_bytes = match self {
             Kind::Bloom | Kind::ValkeyBloom => return bloom::Chain::read(self, value).frame(value),
             Kind::Cuckoo => cuckoo::HEADER_BYTES,
-            Kind::CountMin => count_min::HEADER_BYTES,
+            Kind::CountMin => return count_min::CountMin::read(value).frame(),
             Kind::TopK => top_k::HEADER_BYTES,
             Kind::TDigest => t_digest::HEADER_BYTES,
         };
@@ -117,8 +117,8 @@ impl Kind {
                 bloom::Chain::read(self, value).words_of(value, item, visit)
             }
             Kind::CountMin => count_min::CountMin::read(value)
-                .cells(item)
-                .for_each(|at| visit(at & !7)),
+                .words_of(item)
+                .for_each(visit),
             _ => {}
         }
     }

@@ -30,7 +30,7 @@ impl Key {
 }
 
 /// For each type: requests that build a value, and requests that use it.
-const SESSIONS: [(&str, &str); 6] = [
+const SESSIONS: [(&str, &str); 7] = [
     (
         "BF.RESERVE 0.01 2\nBF.MADD a b c",
         "BF.MADD d e f g h i j\nBF.MEXISTS a z\nBF.INFO\nBF.DEBUG\nBF.SCANDUMP 0\nBF.SCANDUMP 1",
@@ -46,6 +46,10 @@ const SESSIONS: [(&str, &str); 6] = [
     (
         "CMS.INITBYDIM 3 3\nCMS.INCRBY a 5",
         "CMS.INCRBY a 1 b 2\nCMS.MERGE 1 k WEIGHTS 3\nCMS.QUERY a",
+    ),
+    (
+        "CMS.INITBYDIM 3 3 CELL_SIZE 8\nCMS.INCRBY a 5000000000",
+        "CMS.INCRBY a -1 b 2\nCMS.MERGE 1 k WEIGHTS 3\nCMS.QUERY a",
     ),
     (
         "TOPK.RESERVE 3 2 2 0.9\nTOPK.ADD a b a",
@@ -71,7 +75,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 600, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_damaged_payload_is_refused_or_works(session in 0..6usize, damages in prop::collection::vec((0..400usize, bits()), 1..4)) {
+    fn a_damaged_payload_is_refused_or_works(session in 0..7usize, damages in prop::collection::vec((0..400usize, bits()), 1..4)) {
         let mut key = Key::after(SESSIONS[session].0);
         key.family = match session { 1 => Family::Valkey, _ => Family::Redis };
         damages.into_iter().for_each(|(place, bits)| damage(&mut key, place, bits));
@@ -94,7 +98,7 @@ proptest! {
     }
 
     #[test]
-    fn no_request_panics(session in 0..6usize, lines in prop::collection::vec((0..COMMANDS.len(), prop::collection::vec(
+    fn no_request_panics(session in 0..7usize, lines in prop::collection::vec((0..COMMANDS.len(), prop::collection::vec(
         "0|1|2|3|-1|0\\.5|1e-320|1e308|inf|4294967296|9223372036854775807|ITEMS|EXPANSION|CAPACITY|WEIGHTS|COMPRESSION|x", 0..6)), 0..8)) {
         let lines = lines.iter().map(|(command, words)| format!("{} {}\n", COMMANDS[*command].0, words.join(" ")));
         let lines: String = lines.collect();

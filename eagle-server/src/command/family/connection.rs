@@ -9,6 +9,7 @@ use crate::command::request::forwarding::Forwarding;
 use crate::command::request::permission;
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Traits};
 use crate::command::service::moves;
+use crate::command::service::sharing::is_hearing_too_much;
 use crate::session::ReplyMode;
 use eagle_core::resp::Protocol;
 use std::sync::atomic::Ordering;
@@ -205,6 +206,12 @@ fn authenticate(
     cx.session.enter_namespace(&cx.config);
     // Whoever has deleted or replaced the user may have looked for its clients before this was one: it ends as they do.
     cx.session.closing |= user.is_gone();
+    // The subscriptions are the new user's from now on. As after ACL SETUSER, a client ends if it may not hear them.
+    let client = &cx.session.info;
+    if client.subscriptions.any() && is_hearing_too_much(client, &user.user()) {
+        cx.node.broker.leave(client);
+        cx.session.closing = true;
+    }
     Ok(())
 }
 
@@ -372,6 +379,7 @@ fn reset(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     session.asking = false;
     session.readonly = false;
     session.imports = false;
+    session.change_fieldsets(std::mem::take);
     session.knows_cluster.set(false);
     (session.routing, session.lossless) = (None, None);
     session.log_out(cx.node.acl.default_user());

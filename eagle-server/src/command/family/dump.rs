@@ -346,7 +346,7 @@ fn read<'p>(
                 match error {
                     DecodeError::Corrupt(_) => tracing::warn!("RESTORE: {form} {error}"),
                     DecodeError::Module(_) => {
-                        tracing::warn!("RESTORE: {error}, and EagleDB has no modules")
+                        tracing::warn!("RESTORE: {error}, which EagleDB cannot read")
                     }
                     _ => tracing::warn!("RESTORE: {form} integrity check failed: {error}"),
                 }

@@ -3,7 +3,9 @@
 //! EXEC runs all queued commands in one view of the keyspace, with the slots of all their keys locked. So other
 //! clients see either all of the changes or none, and the same holds after a crash.
 
+use super::string::Comparison;
 use crate::command::request::args::Args;
+use crate::command::request::conditions;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
@@ -49,7 +51,7 @@ fn multi(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_ok()
 }
 
-/// EXEC -- runs the queued commands, unless one of them was rejected or a watched key has changed.
+/// EXEC [condition ...] -- runs the queued commands, unless one of them was rejected, a watched key has changed or a condition fails.
 const EXEC: Command = Command::new(
     "exec",
     1,
@@ -75,13 +77,17 @@ const EXEC: Command = Command::new(
 .is(Traits::ENDS_QUEUE)
 .is(Traits::FRAMES_STREAM);
 
-fn exec(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
+fn exec(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let Some(multi) = cx.session.multi.take() else {
         return Err(CommandError::new("ERR EXEC without MULTI"));
     };
     // The slots of the queued commands and of the watched keys are locked, so this result holds until the commit.
     let changed = cx.session.watched.is_dirty(cx.now_ms) || watches_lost_slot(cx);
-    if !multi.aborted && !changed {
+    let may_run = match multi.aborted || changed {
+        true => Ok(false),
+        false => meets_conditions(cx, args.argv()),
+    };
+    if matches!(may_run, Ok(true)) {
         return run_transaction(cx, multi);
     }
     cx.session
@@ -89,8 +95,29 @@ fn exec(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     if multi.aborted {
         return Err(errors::EXEC_ABORT);
     }
+    may_run.map_err(|error| errors::exec_aborted(&error))?;
     cx.out.null_array();
     Ok(Flow::Done)
+}
+
+/// Tests the conditions of EXEC, and takes them off the queue.
+#[inline]
+fn meets_conditions(cx: &mut Context<'_>, argv: &[&[u8]]) -> Result<bool, CommandError> {
+    let tested;
+    (tested, cx.queue) = conditions::split(argv, cx.queue);
+    conditions::check_access(cx.session, cx.entry, tested)?;
+    for (words, stand_in) in conditions::of(argv).zip(tested) {
+        let (keyword, key) = (words[0], stand_in.argv[1]);
+        let holds = match words.get(2) {
+            Some(value) => Comparison::of_value(keyword.eq_ignore_ascii_case(b"IFEQ"), value)
+                .holds_at(cx, key)?,
+            None => cx.view.find(cx.db(), key).is_some() == keyword.eq_ignore_ascii_case(b"XX"),
+        };
+        if !holds {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Whether a watched key is in a slot that has left this node. Its flag is set only a moment after the slot has left.

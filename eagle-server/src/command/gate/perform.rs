@@ -7,6 +7,7 @@ use super::prefixed::Prefixed;
 use super::{importing, multi, slot_usage};
 use crate::command::notify::lock_wait;
 use crate::command::request::Request;
+use crate::command::request::conditions;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::namespace as names;
@@ -74,6 +75,12 @@ fn run_unknown(
     let (entry, error) = match found {
         Lookup::Found(entry) if entry.command.accepts(argv.len()) => {
             return run_kept(batch, session, out, entry, argv);
+        }
+        Lookup::Found(entry) if session.in_multi() && conditions::are_valid(entry, argv) => {
+            return match session.namespace() {
+                Some(namespace) => run_in(namespace, batch, session, out, (entry, argv), None),
+                None => run_kept(batch, session, out, entry, argv),
+            };
         }
         Lookup::Found(entry) => (Some(entry), errors::wrong_arity(&entry.full_name)),
         Lookup::UnknownSubcommand(entry) => (
@@ -168,12 +175,18 @@ fn run_kept(
     argv: &[&[u8]],
 ) -> Flow {
     let node = &batch.thread.node;
-    let (queued, words, queue);
+    let (queued, words, keys, reads, mut queue);
     let request = match &session.multi {
         Some(open) if entry.is(Traits::RUNS_QUEUE) => {
             queued = open.commands().clone();
             words = queued.words();
             queue = multi::requests(node, &queued, &words);
+            if argv.len() > 1 {
+                cold_path();
+                keys = conditions::keys(session, argv);
+                reads = Vec::from_iter(keys.iter().map(|key| [b"GET", &**key]));
+                queue.splice(..0, reads.iter().map(conditions::stand_in));
+            }
             Request::transaction(entry, argv, &queue)
         }
         // It is only queued, so nothing is hashed yet.

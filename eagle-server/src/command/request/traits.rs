@@ -82,6 +82,8 @@ impl Traits {
     pub(in crate::command) const SURVEYS: Traits = Traits(1 << 32);
     /// The command removes all keys without reading them (FLUSHALL), so it is allowed even if the pool is damaged.
     pub(in crate::command) const EMPTIES: Traits = Traits(1 << 33);
+    /// Takes the names of fields from its connection (HIMPORT SET), so another node must get those with the request.
+    pub(in crate::command) const USES_FIELDSET: Traits = Traits(1 << 34);
 
     /// Works on the values of a data type. No row says it: it follows from the ACL categories.
     pub(in crate::command) const OF_VALUES: Traits = Traits(1 << 29);

@@ -31,6 +31,9 @@ pub fn run(options: &Move) -> Result<(), Failure> {
     let mut old = Peer::new(&options.from, &options.access);
     let new = |to| Peer::new(to, to_access.as_ref().unwrap_or(&options.access));
     let is_cluster = old.info()?.is_cluster();
+    if options.without_indexes {
+        do_without_indexes(options, &mut old, options.to.iter().map(new))?;
+    }
     if let [to] = &options.to[..]
         && !options.by_scan
     {
@@ -69,4 +72,18 @@ pub fn run(options: &Move) -> Result<(), Failure> {
             options.from
         )),
     }
+}
+
+/// Names the old server's indexes, and lets this command and the new servers read data whose indexes they cannot read.
+fn do_without_indexes<'a>(
+    options: &Move,
+    old: &mut Peer<'_>,
+    new: impl Iterator<Item = Peer<'a>>,
+) -> Result<(), Failure> {
+    let (mut findings, info) = (checks::Findings::default(), old.info()?);
+    findings.check_indexes(old, &info, "if one of them cannot be read")?;
+    findings.tell()?;
+    eagle_persist::index_notes::skip_unreadable(true);
+    let mut changed = new.filter(|_| !options.check);
+    changed.try_for_each(|mut new| new.set("search-skip-unreadable-indexes", b"yes"))
 }

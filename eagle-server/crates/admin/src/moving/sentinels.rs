@@ -104,6 +104,19 @@ impl<'a> Sentinel<'a> {
         }
     }
 
+    /// Returns a message if the nodes of `new`, as sentinels, know the service by another name.
+    pub fn other_name_at(&self, new: &mut Peer<'_>) -> Result<Option<String>, Failure> {
+        let name = new.setting("cluster-sentinel-name")?.unwrap_or_default();
+        Ok((name != self.service.as_bytes()).then(|| {
+            format!(
+                "Clients ask for the service '{}', but cluster-sentinel-name of {} is '{}'. They would find no primary at the new nodes.",
+                self.service.escape_debug(),
+                new.address,
+                name.escape_ascii()
+            )
+        }))
+    }
+
     /// Keeps the sentinels from promoting `new`.
     pub fn hold_back(&self, new: &mut Peer<'_>) -> Result<(), Failure> {
         new.set(PRIORITY, b"0")

@@ -167,8 +167,11 @@ impl Single<'_> {
     /// unchanged. Without sentinels there is no check, since the operator must reconfigure the clients anyway.
     fn check_clients(&mut self, will_copy: bool) -> Result<(), Failure> {
         let mut findings = Findings::default();
-        if self.sentinel.is_some() {
-            let rejections = clients::rejections(&mut self.old, &mut self.new, will_copy)?;
+        if let Some(sentinel) = &self.sentinel {
+            let mut rejections = clients::rejections(&mut self.old, &mut self.new, will_copy)?;
+            if matches!(self.ends, Ends::Into(_)) {
+                rejections.extend(sentinel.other_name_at(&mut self.new)?);
+            }
             clients::judge(rejections, self.options, &mut findings);
         }
         findings.tell()

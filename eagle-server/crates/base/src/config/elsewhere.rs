@@ -48,6 +48,7 @@ const DIRECTIVES: &[(&str, Later)] = &[
     ("json-legacy-rdb-depth-limit", Later::Inert),
     ("maxclients-reserved", Later::Inert),
     ("maxmemory-scripts", Later::Inert),
+    ("off-cpu-tracking", Later::Inert),
     (
         "preload-file",
         Later::Unsupported("Put the file into dir, as dbfilename"),
@@ -89,6 +90,8 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("json-legacy-rdb-depth-limit", "no"),
     ("maxclients-reserved", "0"),
     ("maxmemory-scripts", "0"),
+    ("off-cpu-tracking", "yes"),
+    ("priority-preemptive-poll-interval-us", "2000"),
     ("repl-compression", "no"),
     ("repl-throttling-enabled", "no"),
     ("stream-stats", "no"),

@@ -16,7 +16,7 @@ use crate::shape::Coordinates;
 use std::ops::RangeInclusive;
 
 /// From RediSearch 2.0 on.
-const VERSIONS: RangeInclusive<u16> = 17..=27;
+const VERSIONS: RangeInclusive<u16> = 17..=28;
 const SINCE_PATH: u16 = 18;
 const SINCE_BLOB_SIZE: u16 = 20;
 const SINCE_MULTI_VALUE: u16 = 21;
@@ -25,6 +25,7 @@ const SINCE_INDEX_ALL: u16 = 24;
 /// This version also drops the sizes of allocations.
 const SINCE_EPSILON: u16 = 25;
 const SINCE_RERANK: u16 = 27;
+const SINCE_COMPRESSION: u16 = 28;
 
 const HAS_STOP_WORDS: u64 = 0x8;
 const HAS_SYNONYMS: u64 = 0x100;
@@ -62,10 +63,19 @@ pub enum Item {
 }
 
 /// The indexes in a record, with their aliases and synonyms. All belong to database 0.
+///
+/// A new version often changes only the records of a few indexes. So a record of a later version is read if each of its values fits the
+/// latest known layout.
 pub fn redis_indexes(version: u16, items: &[Item]) -> Result<Vec<Schema>, Error> {
-    if !VERSIONS.contains(&version) {
-        return Err(format!("version {version} of ft_index0 is not supported").into());
+    let unknown = || format!("version {version} of ft_index0 is not supported").into();
+    match version {
+        _ if VERSIONS.contains(&version) => known_indexes(version, items),
+        _ if version > *VERSIONS.end() => known_indexes(version, items).map_err(|_| unknown()),
+        _ => Err(unknown()),
     }
+}
+
+fn known_indexes(version: u16, items: &[Item]) -> Result<Vec<Schema>, Error> {
     let mut reader = Reader { version, items };
     let schemas = reader.list(|reader| {
         let name = reader.text()?;
@@ -280,6 +290,14 @@ impl<'a> Reader<'a> {
                 }
                 if !has_sizes {
                     self.epsilon(&mut options)?;
+                }
+                if self.version >= SINCE_COMPRESSION {
+                    let (compression, threshold) = (self.number()?, self.number()?);
+                    // SQ8 is the only one.
+                    if compression != 0 {
+                        options.pair("COMPRESSION", "SQ8");
+                        options.number("TRAINING_THRESHOLD", threshold);
+                    }
                 }
                 self.skip_number_if(self.version >= SINCE_RERANK)?;
             }

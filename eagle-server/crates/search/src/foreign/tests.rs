@@ -40,6 +40,11 @@ fn vectors_are_read_in_each_version_of_redis() {
         (22..=24, "32 0 1 4 1 0 9 9", "16 2 1 0 0 4 2 0 9 8 200 10"),
         (25..=26, "32 0 1 4 1 0", "16 2 1 0 0 4 2 0 8 200 10 0.0"),
         (27..=27, "32 0 1 4 1 0", "16 2 1 0 0 4 2 0 8 200 10 0.01 1"),
+        (
+            28..=29,
+            "32 0 1 4 1 0",
+            "16 2 1 0 0 4 2 0 8 200 10 0.01 0 0 1",
+        ),
     ] {
         for version in versions {
             let index_all = if version >= 24 { "0" } else { "" };
@@ -53,6 +58,16 @@ fn vectors_are_read_in_each_version_of_redis() {
             );
         }
     }
+}
+
+#[test]
+fn the_compression_of_a_graph_is_read_from_redis() {
+    let field = "h 0 16 0 0 16 2 1 0 0 4 2 0 16 200 10 0.01 1 500 1";
+    let expected = schema(
+        "i PREFIX 1 p: SCHEMA h VECTOR HNSW 10 TYPE FLOAT32 DIM 4 DISTANCE_METRIC COSINE COMPRESSION SQ8 TRAINING_THRESHOLD 500",
+    );
+    let record = items(&format!("1 i 83 1 {field} {RULE} 0 0 0"));
+    assert_eq!(redis_indexes(28, &record), Ok(vec![expected]));
 }
 
 #[test]
@@ -106,9 +121,9 @@ fn a_refusal_names_the_index_and_the_feature() {
         "index 'i': coordinate system 7 is not supported"
     );
     assert!(
-        redis_indexes(28, &items(FULL))
+        redis_indexes(29, &items(&format!("{FULL} 7")))
             .unwrap_err()
-            .contains("version 28")
+            .contains("version 29")
     );
 }
 

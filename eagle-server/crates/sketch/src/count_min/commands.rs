@@ -1,7 +1,7 @@
 //! The commands of count-min sketches.
 
-use super::{CountMin, HEADER_BYTES, TOTAL_AT};
-use crate::call::{after, fraction, integer, integer_in, within};
+use super::{CELL_BYTES, CountMin, TOTAL_AT, USUAL_CELL_BYTES};
+use crate::call::{after, fraction, integer, integer_in, is, within};
 use crate::draft::Draft;
 use crate::{Bytes, Call, Error, Found, Kind, Outcome};
 
@@ -9,13 +9,22 @@ const KIND: Kind = Kind::CountMin;
 const MISSING: &str = "CMS: key does not exist";
 const OVERFLOW: &str = "CMS: MERGE overflow";
 
-/// The bytes that a merge adds up at a time. Blocks of zeros are not kept.
-const BLOCK_BYTES: u64 = 16 << 10;
+/// The cells that a merge adds up at a time. Blocks of zeros are not kept.
+const BLOCK_CELLS: u64 = 4 << 10;
 
 fn create(
     call: &mut Call<'_, '_>,
     size: impl FnOnce(&[u8], &[u8]) -> Result<(u64, u64), Error>,
 ) -> Outcome<'static> {
+    const BAD_SIZE: &str = "CMS: CELL_SIZE must be 1, 2, 4 or 8";
+    let cell_bytes = match call.args {
+        [_, _] => USUAL_CELL_BYTES,
+        [_, _, option, size] if is(option, "CELL_SIZE") => integer_in(size, 1..=8, BAD_SIZE)?,
+        _ => return Err(Error::Arity),
+    };
+    if !CELL_BYTES.contains(&cell_bytes) {
+        return Err(BAD_SIZE.into());
+    }
     if !matches!(call.found, Found::Missing) {
         return Err("CMS: key already exists".into());
     }
@@ -24,6 +33,7 @@ fn create(
         width,
         depth,
         total: 0,
+        cell_bytes,
     }
     .draft()
     .ok_or("CMS: invalid init arguments")?;
@@ -65,13 +75,14 @@ pub fn incrby<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     call.out.array(pairs.len());
     for [item, increment] in pairs {
         let increment = integer(increment, "CMS: Cannot parse number")?;
-        match sketch.add(
-            &mut draft,
-            item,
-            within(increment, 0..=u64::MAX, "CMS: Number cannot be negative")?,
-        ) {
-            u32::MAX => call.out.error("CMS: INCRBY overflow"),
-            count => call.out.integer(count.into()),
+        let count = match increment {
+            i64::MIN => return Err("CMS: invalid increment".into()),
+            0.. if sketch.is_usual() => sketch.add_saturating(&mut draft, item, increment as u64),
+            _ => sketch.add_checked(&mut draft, item, increment),
+        };
+        match count {
+            Ok(count) => call.out.integer(count as i64),
+            Err(error) => call.out.error(error),
         }
     }
     KIND.keep(draft)
@@ -82,19 +93,21 @@ pub fn query<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     let sketch = CountMin::read(value);
     call.out.array(call.args.len());
     for item in call.args {
-        let count = sketch.cells(item).map(|at| value.u32(at)).min();
-        call.out.integer(count.unwrap_or(0).into());
+        let counts = sketch.cells(item).map(|cell| sketch.count(value, cell));
+        call.out.integer(counts.min().unwrap_or(0) as i64);
     }
     Ok(None)
 }
 
 pub fn info<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     let sketch = CountMin::read(call.found.must(KIND, MISSING)?);
-    call.fields(&[
+    let fields = [
         ("width", sketch.width),
         ("depth", sketch.depth),
         ("count", sketch.total),
-    ]);
+        ("cell_size", sketch.cell_bytes),
+    ];
+    call.fields(&fields[..fields.len() - usize::from(sketch.is_usual())]);
     Ok(None)
 }
 
@@ -120,7 +133,8 @@ fn sources<'c>(call: &Call<'c, '_>, target: CountMin) -> Result<Vec<(&'c dyn Byt
         let value = found.must(KIND, MISSING)?;
         let sketch = CountMin::read(value);
         match (sketch.width, sketch.depth) == (target.width, target.depth) {
-            true => Ok((value, weight)),
+            true if sketch.cell_bytes == target.cell_bytes => Ok((value, weight)),
+            true => Err("CMS: cell size is not equal".into()),
             false => Err("CMS: width/depth is not equal".into()),
         }
     };
@@ -141,31 +155,21 @@ pub fn merge<'a>(call: &mut Call<'_, 'a>) -> Outcome<'a> {
     let total = sources.iter().try_fold(0, |sum, (source, weight)| {
         add_weighted(sum, source.word(TOTAL_AT), *weight)
     })?;
-    let header = [
-        target.width,
-        target.depth,
-        u64::try_from(total).map_err(|_| OVERFLOW)?,
-    ];
-    let mut edit = Draft::fresh(value.bytes(), &header).into_edit();
-    for at in (HEADER_BYTES..value.bytes()).step_by(BLOCK_BYTES as usize) {
-        let block = at..value.bytes().min(at + BLOCK_BYTES);
-        let mut sums = vec![0; (block.end - at) as usize / 4];
+    let total = u64::try_from(total).map_err(|_| OVERFLOW)?;
+    let draft = CountMin { total, ..target }.draft();
+    let mut edit = draft.ok_or("CMS: invalid init arguments")?.into_edit();
+    for first in (0..target.cell_count()).step_by(BLOCK_CELLS as usize) {
+        let cells = first..target.cell_count().min(first + BLOCK_CELLS);
+        let mut sums = vec![0; (cells.end - first) as usize];
         for (source, weight) in &sources {
-            for (sum, count) in sums
-                .iter_mut()
-                .zip(source.read(block.clone()).as_chunks().0)
-            {
-                *sum = add_weighted(*sum, u32::from_le_bytes(*count).into(), *weight)?;
+            for (sum, count) in sums.iter_mut().zip(target.counts(*source, cells.clone())) {
+                *sum = add_weighted(*sum, count, *weight)?;
             }
         }
-        if sums.iter().any(|sum| *sum != 0) {
-            let counts: Result<Vec<_>, _> = sums
-                .iter()
-                .map(|sum| u32::try_from(*sum).map(u32::to_le_bytes))
-                .collect();
-            edit.runs
-                .push((at, counts.map_err(|_| OVERFLOW)?.into_flattened().into()));
-        }
+        let count = |sum| within(sum, 0..=target.count_max(), OVERFLOW);
+        let counts: Result<Vec<_>, _> = sums.into_iter().map(count).collect();
+        let runs = target.runs(first, &counts?);
+        edit.runs.extend(runs.map(|(at, run)| (at, run.into())));
     }
     call.out.ok();
     KIND.change(edit)

@@ -5,6 +5,7 @@ mod counter;
 mod entry;
 mod expiry;
 mod field;
+mod import;
 mod past;
 mod pieces;
 mod random;
@@ -28,6 +29,7 @@ const FAMILY: Family = Family {
         &whole::HGETALL,
         &timed::HGETDEL,
         &timed::HGETEX,
+        &import::HIMPORT,
         &counter::HINCRBY,
         &counter::HINCRBYFLOAT,
         &whole::HKEYS,

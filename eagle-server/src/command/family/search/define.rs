@@ -96,8 +96,10 @@ pub(super) fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return Err(errors::SYNTAX);
     }
     let version = u16::try_from(args.integer()?).or(Err(errors::SYNTAX))?;
-    let schema = redis_definition(version, args.word()?).map_err(error)?;
-    create_from(cx, args, schema)
+    match redis_definition(version, args.word()?).map_err(error)? {
+        Some(schema) => create_from(cx, args, schema),
+        None => cx.reply_ok(),
+    }
 }
 
 /// Fails unless the database has room for another index or dictionary.

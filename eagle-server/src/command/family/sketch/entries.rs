@@ -11,9 +11,9 @@ use crate::command::request::types::{DataType, Followers, stored_encoding};
 use crate::repl::{Replacement, Rule};
 use eagle_base::config::EventClasses;
 use eagle_rdb::module_type::Recipient;
-use eagle_rdb::module_type::{Codec, Coding, Module};
+use eagle_rdb::module_type::{Codec, Coding, Module, OlderVersions};
 use eagle_rdb::{Format, Lack, VERSION_VALKEY};
-use eagle_sketch::Kind;
+use eagle_sketch::{Kind, count_min};
 
 pub(in crate::command) const BLOOM: DataType = entry::<{ Kind::Bloom as usize }>(&rows::BLOOM);
 pub(in crate::command) const VALKEY_BLOOM: DataType =
@@ -35,7 +35,14 @@ const CODECS: &[Codec; 6] = &[
     codec::<0>("MBbloom--", 4),
     codec::<1>("bloomfltr", 1),
     codec::<2>("MBbloomCF", 4),
-    codec::<3>("CMSk-TYPE", 0),
+    Codec {
+        older: Some(OlderVersions {
+            of_value: |view, db, key| Ok(files::version_of(&Stored::at(view, db, key)?)),
+            first_reader: count_min::files::first_reader,
+        }),
+        reads: 0..=count_min::files::VERSION,
+        ..codec::<3>("CMSk-TYPE", count_min::files::VERSION)
+    },
     codec::<4>("TopK-TYPE", 0),
     codec::<5>("TDIS-TYPE", 0),
 ];
@@ -59,7 +66,7 @@ const fn codec<const KIND: usize>(name: &'static str, version: u16) -> Codec {
                 Ok(saving.write(fields, &Stored::at(view, db, key)?, budget))
             })
         },
-        load: |loader, _| files::load(loader, KINDS[KIND]),
+        load: |loader, version| files::load(loader, KINDS[KIND], version),
         rewrite: || {
             let mut rewriting = Rewriting::default();
             Box::new(move |out, view, db, key, budget| {
@@ -118,10 +125,28 @@ fn rule(kind: Kind, name: &str, _: Format) -> Rule {
         (Kind::Bloom, "bf.insert") => Rule::Replace(without_seed),
         (Kind::Bloom, "bf.piece") => Rule::Replace(|words| without_piece(Kind::ValkeyBloom, words)),
         (Kind::ValkeyBloom, "bf.piece") => Rule::Replace(|words| without_piece(Kind::Bloom, words)),
+        // Only Redis 8.12 has cell sizes and negative increments. A replica that may be older gets a snapshot.
+        (_, "cms.initbydim" | "cms.initbyprob") => Rule::Replace(|words| {
+            part_if(
+                words.get(5).is_none_or(|size| *size == b"4"),
+                words.get(..4)?,
+            )
+        }),
+        (_, "cms.incrby") => Rule::Replace(|words| {
+            let mut increments = words.iter().skip(3).step_by(2);
+            part_if(!increments.any(|it| it.starts_with(b"-")), words)
+        }),
         // The module has no such request, so the replica gets a snapshot.
         _ if name.ends_with(".piece") => Rule::Replace(|_| None),
         _ => Rule::Pass,
     }
+}
+
+fn part_if<'w>(is_known: bool, words: &[&'w [u8]]) -> Option<Replacement<'w>> {
+    is_known.then(|| Replacement {
+        words: words.to_vec(),
+        lack: None,
+    })
 }
 
 /// Leaves out a piece of the family that the replica lacks. For its own family, the replica gets a snapshot.
@@ -199,6 +224,11 @@ const fn samples(kind: Kind) -> Samples {
         Kind::CountMin => Samples {
             small: &[
                 &["CMS.INITBYDIM k 3 1"],
+                &["CMS.INITBYDIM k 3 1 CELL_SIZE 1", "CMS.INCRBY k a 255"],
+                &[
+                    "CMS.INITBYDIM k 3 3 CELL_SIZE 8",
+                    "CMS.INCRBY k a 5000000000 b 7 b -2",
+                ],
                 &[
                     "CMS.INITBYDIM k 4 2",
                     "CMS.INCRBY k a 2",

@@ -9,7 +9,7 @@ use eagle_core::store::{StoreError, View};
 use eagle_rdb::module_fields::{FieldWriter, LoadFault, Loader, LongString, compressed_part};
 use eagle_rdb::module_type::Budget;
 use eagle_rdb::{Compression, DecodeError, VERSION, crc64};
-use eagle_sketch::{Bytes, Chunks, Edit, Field, Input, Kind};
+use eagle_sketch::{Bytes, Chunks, Edit, Field, Input, Kind, count_min};
 use sha1::{Digest as _, Sha1};
 use std::sync::LazyLock;
 
@@ -18,11 +18,16 @@ const STEP: u64 = STEP_BYTES as u64;
 struct Loading<'l, 's> {
     loader: &'l mut Loader<'s>,
     kind: Kind,
+    version: u16,
     table: LongString,
 }
 
 impl Input for Loading<'_, '_> {
     type Fault = LoadFault;
+
+    fn version(&self) -> u16 {
+        self.version
+    }
 
     fn number(&mut self) -> Result<u64, LoadFault> {
         self.loader.number()
@@ -56,12 +61,21 @@ impl Input for Loading<'_, '_> {
     }
 }
 
-pub(super) fn load(loader: &mut Loader<'_>, kind: Kind) -> Result<(), LoadFault> {
+pub(super) fn load(loader: &mut Loader<'_>, kind: Kind, version: u16) -> Result<(), LoadFault> {
     kind.load(&mut Loading {
         loader,
         kind,
+        version,
         table: LongString::default(),
     })
+}
+
+/// The version in which a value is written.
+pub(super) fn version_of(value: &Stored<'_>) -> u16 {
+    match value.kind() {
+        Kind::CountMin => count_min::files::version_of(value),
+        kind => codec_of(kind).version,
+    }
 }
 
 /// The progress of writing the fields of a value.
@@ -101,6 +115,7 @@ fn string_len(field: &Field) -> u64 {
     match field {
         Field::Text(text) => text.len() as u64,
         Field::Table(header, table) => header.len() as u64 + table.end - table.start,
+        Field::Cells(len) => *len,
         Field::Number(_) | Field::Double(_) => 0,
     }
 }
@@ -114,6 +129,7 @@ fn string_part(field: &Field, value: &dyn Bytes, done: u64) -> Vec<u8> {
             let header = if done == 0 { &header[..] } else { &[] };
             [header, &value.read(at..table.end.min(at + STEP))].concat()
         }
+        Field::Cells(len) => count_min::files::cells(value, done..(done + STEP).min(*len)),
         Field::Number(_) | Field::Double(_) => Vec::new(),
     }
 }
@@ -270,7 +286,7 @@ impl Rewriting {
                     *counted += piece.len();
                     if is_last {
                         let (head, mut checksum) = (
-                            codec_of(value.kind()).value_head(),
+                            codec_of(value.kind()).value_head_in(version_of(value)),
                             crc64::Running::default(),
                         );
                         out.extend_from_slice(

@@ -299,19 +299,22 @@ pub(super) const COUNT_MIN: Family = Family {
     commands: &[
         &row(
             "cms.initbydim",
-            4,
+            -4,
             CREATES,
             |cx, args| write(cx, args, count_min::commands::initbydim),
-            ["Create a count-min sketch of a size", "key width depth"],
+            [
+                "Create a count-min sketch of a size",
+                "key width depth [CELL_SIZE bytes]",
+            ],
         ),
         &row(
             "cms.initbyprob",
-            4,
+            -4,
             CREATES,
             |cx, args| write(cx, args, count_min::commands::initbyprob),
             [
                 "Create a count-min sketch of an accuracy",
-                "key error probability",
+                "key error probability [CELL_SIZE bytes]",
             ],
         ),
         &row(

@@ -25,7 +25,7 @@ enum Subject {
 
 /// A condition on the current value of a string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Comparison<'a> {
+pub(in crate::command::family) struct Comparison<'a> {
     subject: Subject,
     wants_equal: bool,
     operand: &'a [u8],
@@ -38,6 +38,15 @@ impl<'a> Comparison<'a> {
         ("IFDEQ", Subject::Digest, true),
         ("IFDNE", Subject::Digest, false),
     ];
+
+    /// The condition IFEQ, or IFNE.
+    pub fn of_value(wants_equal: bool, operand: &'a [u8]) -> Comparison<'a> {
+        Comparison {
+            subject: Subject::Value,
+            wants_equal,
+            operand,
+        }
+    }
 
     /// Returns whether `word` is one of the four keywords, in upper or lower case.
     pub fn is_keyword(word: &[u8]) -> bool {

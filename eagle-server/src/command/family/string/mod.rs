@@ -12,6 +12,7 @@ mod read;
 mod set_options;
 mod write;
 
+pub(super) use compare::Comparison;
 pub(super) use entry::TYPE;
 
 use crate::command::request::spec::Family;

@@ -21,6 +21,7 @@ use crate::command::request::spec::Family;
 const FAMILY: Family = Family {
     name: "zset",
     commands: &[
+        &transfer::BZMOVE,
         &blocking::BZMPOP,
         &blocking::BZPOPMAX,
         &blocking::BZPOPMIN,

@@ -1,16 +1,22 @@
-//! Moving members between sorted sets: ZMOVE and ZMOVEMEMBER. From Redis 8.12.
+//! Moving members between sorted sets: ZMOVE, BZMOVE and ZMOVEMEMBER. From Redis 8.12.
 
 use super::add::add_members;
 use super::range::score_range;
 use super::remove::note_removal;
 use super::reply::ScoredWriter;
 use crate::command::request::args::Args;
+use crate::command::request::blocking::{Block, Nothing, Served, seconds_in};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
+use crate::command::request::forwarding::{Forwarding, Timeout};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
-use eagle_core::store::{AddRule, ZsetRef};
+use crate::session::Awaited;
+use eagle_base::clock::steady_ms;
+use eagle_core::store::{AddRule, Kind, ZsetRef};
 use eagle_core::text::double::DoubleForm;
+use eagle_core::text::integer::parse_i64;
 use std::collections::HashSet;
+use std::ops::Range;
 
 const COMPLEXITY: &str = "O(M log N) for M members moved between sets of up to N";
 const KEYS: &[KeySpec] = &[
@@ -45,23 +51,100 @@ fn zmove(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     } else {
         return Err(errors::SYNTAX);
     };
-    let mut count = if scores.is_some() { u64::MAX } else { 1 };
-    if args.len() == 2 && args.accept("COUNT") {
-        count = u64::try_from(args.integer()?).map_err(|_| errors::NOT_POSITIVE)?;
-    }
-    args.finish()?;
-    transfer(cx, keys, |source, _| {
+    let count = last_count(args)?.unwrap_or(if scores.is_some() { u64::MAX } else { 1 });
+    let has_moved = transfer(cx, keys, |source, _| {
         let all = scores.map_or(0..source.len(), |scores| source.ranks_by_score(&scores));
-        let count = count.min(all.end.saturating_sub(all.start));
-        let ranks = match is_from_top {
-            true => all.end - count..all.end,
-            false => all.start..all.start + count,
-        };
-        let members = source.range(ranks, is_from_top);
-        members
-            .map(|(name, score)| (name.to_vec(), score))
-            .collect()
-    })
+        from_end(source, all, is_from_top, count)
+    })?;
+    null_unless(cx, has_moved)
+}
+
+/// Parses the option COUNT, behind which no argument may follow.
+fn last_count(mut args: Args<'_>) -> Result<Option<u64>, CommandError> {
+    if args.len() != 2 || !args.accept("COUNT") {
+        return args.finish().map(|()| None);
+    }
+    match parse_i64(args.word()?) {
+        Some(count @ 1..) => Ok(Some(count as u64)),
+        _ => Err(CommandError::new("ERR count should be greater than 0")),
+    }
+}
+
+/// Up to `count` members from one end of a range of ranks.
+fn from_end(
+    source: &ZsetRef<'_, '_>,
+    all: Range<u64>,
+    is_from_top: bool,
+    count: u64,
+) -> Vec<(Vec<u8>, f64)> {
+    let count = count.min(all.end.saturating_sub(all.start));
+    let ranks = match is_from_top {
+        true => all.end - count..all.end,
+        false => all.start..all.start + count,
+    };
+    let members = source.range(ranks, is_from_top);
+    members
+        .map(|(name, score)| (name.to_vec(), score))
+        .collect()
+}
+
+fn null_unless(cx: &mut Context<'_>, has_moved: bool) -> Outcome {
+    if !has_moved {
+        cx.out.null_array();
+    }
+    Ok(Flow::Done)
+}
+
+/// BZMOVE source destination <MIN | MAX> timeout [COUNT count] -- ZMOVE that waits for the source to appear.
+pub(super) const BZMOVE: Command = Command::new(
+    "bzmove",
+    -5,
+    bzmove,
+    Docs::new(
+        "sorted-set",
+        "8.12.0",
+        "Transfer the members at an end to another sorted set, and wait if there are none",
+    )
+    .complexity(COMPLEXITY)
+    .syntax("source destination where=<MIN | MAX> timeout:double [COUNT count]"),
+)
+.flags(&[Flags::WRITE, Flags::DENYOOM, Flags::BLOCKING])
+.family(Categories::SORTEDSET)
+.keys(KEYS)
+.forwarded(Forwarding::Wait(Timeout::At(4)));
+
+fn bzmove(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    let (argv, source, destination) = (args.argv(), args.word()?, args.word()?);
+    let is_from_top = args.accept("MAX");
+    if !is_from_top && !args.accept("MIN") {
+        return Err(errors::SYNTAX);
+    }
+    let deadline_ms = seconds_in(cx.config.manners(), args.word()?, steady_ms())?;
+    let count = last_count(args)?.unwrap_or(1);
+    let take = move |cx: &mut Context<'_>, keys: [&[u8]; 2]| {
+        transfer(cx, keys, |source, _| {
+            from_end(source, 0..source.len(), is_from_top, count)
+        })
+    };
+    let has_moved = take(cx, [source, destination])?;
+    if has_moved || source == destination {
+        return null_unless(cx, has_moved);
+    }
+    let kept: Box<[u8]> = destination.into();
+    cx.block(
+        argv,
+        Block {
+            keys: &[source],
+            awaited: Awaited::kind(Kind::Zset),
+            deadline_ms,
+            also_locked: &[destination],
+            nothing: Nothing::NullArray,
+            serve: Box::new(move |cx, source| match take(cx, [source, &kept])? {
+                true => Ok(Served::Done),
+                false => Ok(Served::Waits),
+            }),
+        },
+    )
 }
 
 /// ZMOVEMEMBER source destination [NX | XX] MEMBERS count member [member ...] -- moves the named members with their scores.
@@ -93,7 +176,7 @@ fn zmovemember(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         }
     }
     let names = names.ok_or(errors::SYNTAX)?;
-    transfer(cx, keys, |source, destination| {
+    let has_moved = transfer(cx, keys, |source, destination| {
         let is_there = |name: &[u8]| destination.is_some_and(|zset| zset.score(name).is_some());
         let mut seen = HashSet::new();
         let wanted = names.iter().filter(|name| {
@@ -102,7 +185,8 @@ fn zmovemember(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         wanted
             .filter_map(|name| Some((name.to_vec(), source.score(name)?)))
             .collect()
-    })
+    })?;
+    null_unless(cx, has_moved)
 }
 
 /// Takes a positive count, and as many words.
@@ -116,12 +200,12 @@ fn counted<'a>(args: &mut Args<'a>) -> Result<&'a [&'a [u8]], CommandError> {
     Ok(words)
 }
 
-/// Moves the members that `choose` takes from the source, and replies. Replicas get ZADD and ZREM, which every version knows.
+/// Moves the members that `choose` takes from the source, and replies them if there are any. Replicas get ZADD and ZREM, which every version knows.
 fn transfer(
     cx: &mut Context<'_>,
     [source, destination]: [&[u8]; 2],
     choose: impl FnOnce(&ZsetRef<'_, '_>, Option<&ZsetRef<'_, '_>>) -> Vec<(Vec<u8>, f64)>,
-) -> Outcome {
+) -> Result<bool, CommandError> {
     let db = cx.db();
     let chosen = match cx.view.zset(db, source)? {
         Some(from) if source != destination => {
@@ -130,8 +214,7 @@ fn transfer(
         _ => Vec::new(),
     };
     if chosen.is_empty() {
-        cx.out.null_array();
-        return Ok(Flow::Done);
+        return Ok(false);
     }
     let members: Vec<(&[u8], f64)> = chosen
         .iter()
@@ -155,5 +238,5 @@ fn transfer(
     let mut reply = ScoredWriter::nested(cx.out, &cx.config, true);
     reply.begin(members.len());
     members.iter().for_each(|member| reply.push(*member));
-    Ok(Flow::Done)
+    Ok(true)
 }

@@ -7,12 +7,14 @@ use crate::command::request::Request;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::CommandError;
 use crate::command::request::forwarding::Forwarding;
-use crate::command::request::namespace;
 use crate::command::request::spec::{Flags, Traits};
+use crate::command::request::table::Entry;
+use crate::command::request::{fieldset, namespace};
 use crate::command::route::dispatch::Dispatch;
 use crate::command::run::routing::{WAIT, is_on};
 use crate::node::{Node, Thread};
 use crate::session::Session;
+use bytes::Bytes;
 use eagle_cluster::proxy::{Dialect, ForwardedRequest, NamedScript, as_script, encode};
 use eagle_cluster::route::{Route, TRY_AGAIN};
 use eagle_cluster::{Namespace, Topology};
@@ -88,6 +90,7 @@ impl Dispatch<'_, '_> {
             return Some(Ok(WAIT));
         }
         if request.only_key().is_none()
+            || request.is(Traits::USES_FIELDSET)
             || !matches!(
                 entry.command.forwarding(),
                 Forwarding::Owner | Forwarding::Split { .. }
@@ -132,10 +135,23 @@ impl Dispatch<'_, '_> {
             false => sent.asking(target.asking),
         };
         let lane = Lane::new(topology, target.peer(), dialect);
-        let bytes = encode(&namespace::said(session.namespace(), entry, argv));
+        let bytes = encode_for_owner(session, entry, argv)?;
         let flow = lane.send(batch, session, bytes, is_read, shape);
         Ok(alone_if(!is_read && request.routed().count() > 1, flow))
     }
+}
+
+/// Encodes a request as the node that has its keys must get it.
+pub(super) fn encode_for_owner(
+    session: &Session,
+    entry: &Entry,
+    argv: &[&[u8]],
+) -> Result<Bytes, CommandError> {
+    let words = namespace::said(session.namespace(), entry, argv);
+    Ok(match entry.is(Traits::USES_FIELDSET) {
+        true => encode(&fieldset::with_names(session, &words)?),
+        false => encode(&words),
+    })
 }
 
 /// Caches the script of an EVAL that runs elsewhere, so that EVALSHA finds it whichever node has its keys.

@@ -12,9 +12,10 @@
 //! transaction will run. A watched key whose slot moves counts as changed, and EXEC replies null.
 
 use super::lane::{ForwardTarget, Lane, NO_ADDRESS};
-use super::owner::{dialect_of_script, keep_script};
+use super::owner::{dialect_of_script, encode_for_owner, keep_script};
 use super::watch::{Watched, watched_apart};
 use crate::command::request::Request;
+use crate::command::request::conditions;
 use crate::command::request::context::Flow;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::Forwarding;
@@ -27,9 +28,9 @@ use crate::command::run::routing::{WAIT, watched_elsewhere};
 use crate::node::Node;
 use crate::session::Session;
 use bytes::Bytes;
+use eagle_cluster::Topology;
 use eagle_cluster::proxy::{ForwardedRequest, encode, encode_transaction};
 use eagle_cluster::route::{CROSS_NODE_TRANSACTION, Route, TRY_AGAIN};
-use eagle_cluster::{Namespace, Topology};
 
 /// The connection of the WATCH was opened before the script was queued, so not as the client's user.
 const SCRIPT_BEHIND_WATCH: CommandError = CommandError::new(
@@ -187,6 +188,8 @@ impl Dispatch<'_, '_> {
         target: Option<ForwardTarget>,
     ) -> Result<Flow, CommandError> {
         let (batch, session, queue) = (&*self.batch, &*self.session, self.request.commands());
+        let (tested, queue) = conditions::split(self.request.argv, queue);
+        conditions::check_access(session, self.request.entry, tested)?;
         for queued in queue {
             match &target {
                 Some(target) => travels(session, queued, target)?,
@@ -198,9 +201,15 @@ impl Dispatch<'_, '_> {
         for queued in queue {
             keep_script(batch.thread, queued);
         }
-        let encoded = |queued| command(&batch.thread.node, session.namespace(), queued);
-        let commands: Vec<Bytes> = queue.iter().map(encoded).collect();
-        let bytes = encode_transaction(&commands);
+        let encoded = |queued| command(&batch.thread.node, session, queued);
+        let commands: Vec<Bytes> = queue.iter().map(encoded).collect::<Result<_, _>>()?;
+        let bytes = match self.request.argv {
+            [_] => encode_transaction(&commands),
+            exec => [&[encode(&[b"MULTI"])], &commands[..], &[encode(exec)]]
+                .concat()
+                .concat()
+                .into(),
+        };
         let is_read = queue.iter().all(|queued| queued.entry.has(Flags::READONLY));
         let runs_script = queue.iter().any(|queued| queued.entry.runs_script());
         let dialect = dialect_of_script(session, self.dialect(), runs_script)?;
@@ -232,7 +241,7 @@ impl Dispatch<'_, '_> {
 
 /// Encodes a queued command. EVALSHA of a script that this node knows becomes EVAL: the other node could not load the
 /// script in the middle of a transaction.
-fn command(node: &Node, lives_in: Option<Namespace>, queued: &Request<'_>) -> Bytes {
+fn command(node: &Node, session: &Session, queued: &Request<'_>) -> Result<Bytes, CommandError> {
     let (entry, mut words) = (queued.entry, queued.argv.to_vec());
     let is_by_sha = queued.is(Traits::SCRIPT_BY_SHA);
     let named = is_by_sha
@@ -245,5 +254,5 @@ fn command(node: &Node, lives_in: Option<Namespace>, queued: &Request<'_>) -> By
         };
         words[1] = source.body();
     }
-    encode(&namespace::said(lives_in, entry, &words))
+    encode_for_owner(session, entry, &words)
 }

@@ -81,7 +81,7 @@ fn check(options: &Move, old: &Side<'_>, new: &Side<'_>) -> Result<(Vec<Info>, b
     for peer in &mut old_peers {
         let info = peer.info()?;
         checks::introduce("From", peer, &info);
-        if !info.is_primary() {
+        if info.says_it_is_replica() {
             findings.obstacle(format!("{} is a replica; move its primary", peer.address));
         }
         checked.push(info);

@@ -137,7 +137,7 @@ pub(super) fn same_primary(peer: &mut Peer<'_>, first: &Info) -> Result<Info, Fa
         fail(format!(
             "another server answers at {address} now, after a restart or a failover"
         ))
-    } else if !info.is_primary() || was_promoted {
+    } else if info.says_it_is_replica() || was_promoted {
         fail(format!("{address} has become a replica during the move"))
     } else {
         Ok(info)

@@ -69,6 +69,8 @@ topic! {
     search_cursor_max_idle: u64 = 300_000, "search-cursor-max-idle", int(1, LONG_MAX), OWN;
     /// The most bytes that all open cursors of a node may hold.
     search_cursor_max_memory: u64 = 512 << 20, "search-cursor-max-memory", memory(0, SIZE_MAX), OWN;
+    /// Loads a snapshot of Redis without its search indexes if one of them cannot be read, instead of refusing the snapshot.
+    search_skip_unreadable_indexes: bool = false, "search-skip-unreadable-indexes", YesNo, OWN;
     /// A shorter prefix, suffix or infix matches nothing.
     search_min_prefix: u64 = 2, "search-min-prefix", int(1, LONG_MAX), LATER;
     /// The most words or tags that a pattern stands for on one node.
