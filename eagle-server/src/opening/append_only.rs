@@ -7,7 +7,8 @@ use eagle_core::pmem::MediumKind;
 use eagle_core::store::{Keyspace, OpenReport};
 use eagle_persist::aof::lost_end::{self, LostEnd};
 use eagle_persist::aof::written::{Standing, is_altered, standing};
-use eagle_persist::aof::{AofPlace, FoundFiles, Part, verify};
+use eagle_persist::aof::{AofPlace, FoundFiles, Part};
+use eagle_persist::disposal::{self, Kind};
 use eagle_persist::load::Marks;
 use eagle_persist::old_pool::Reason;
 use std::io;
@@ -58,6 +59,11 @@ impl Files {
             );
         }
         is_older
+    }
+
+    /// Whether the data have changed without these files.
+    pub fn are_left(&self) -> bool {
+        self.found.manifest.is_left(&self.found.place)
     }
 
     /// Returns the reason why these append-only files must be loaded in place of the pool, or `None` if the pool has all their data.
@@ -125,7 +131,7 @@ impl Files {
         let FoundFiles {
             place, manifest, ..
         } = &self.found;
-        if !verify::are_blank(place, manifest).unwrap_or(false) {
+        if !disposal::allows(&place.manifest(), Kind::Blank(place, manifest)).unwrap_or(false) {
             return Ok(false);
         }
         let parts = manifest.live().map(|part| place.path_of(&part.name));

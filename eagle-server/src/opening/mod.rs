@@ -20,6 +20,7 @@ mod place;
 mod room;
 mod shm;
 mod unused_snapshot;
+mod version;
 
 use crate::command::own_files;
 use crate::command::saving::{self, Present};
@@ -27,13 +28,16 @@ use crate::node::Node;
 use crate::node::repair::{Origin, Replacement};
 use append_only::Files;
 pub use damaged::refusal;
-use eagle_base::config::{Config, Settings};
+use eagle_base::config::{Config, Differences, Live, Settings};
 use eagle_base::process::boot_id;
+use eagle_base::whole_file::superseded::SupersededPool;
 use eagle_core::pmem::{
-    MediumKind, Mover, addressable, closing_note, is_unstored, moved_by, set_aside,
+    MediumKind, Mover, Summary, addressable, closing_note, is_unstored, moved_by, set_aside,
 };
 use eagle_core::store::{Keyspace, OpenError, OpenReport, PoolOptions, Refusal};
+use eagle_persist::aof::AofPlace;
 use eagle_persist::aof::found_files::ns;
+use eagle_persist::disposal::{self, Kind};
 use eagle_persist::failure_note::FailureNote;
 use eagle_persist::lineage::{self, LOADING};
 use eagle_persist::load::{Marks, fingerprint, is_short_fingerprint, marks_of};
@@ -41,6 +45,7 @@ use eagle_persist::old_pool::{OldPool, Reason, find_released};
 use eagle_persist::shm_pool::ShmPool;
 pub use old_pool::restore;
 pub use place::{free_bytes, settle_place};
+use room::Previous;
 pub(crate) use room::name_leftovers;
 pub use shm::move_home;
 use std::fs::File;
@@ -65,6 +70,10 @@ pub struct Opened {
     /// The path of the pool, if an old pool lies next to it that has [more writes](Reason::Ahead) than its append-only files. The old pool
     /// may have its temporary or its final name.
     pub beside_ahead: Option<PathBuf>,
+    /// The unclean pools that may be deleted once the data are loaded.
+    pub superseded: Vec<SupersededPool>,
+    /// The RDB version to write into files in place of the dialect's.
+    pub kept_version: Option<u16>,
 }
 
 /// The file to load.
@@ -81,29 +90,43 @@ pub struct Snapshot {
 }
 
 /// Opens the pool and decides what to load. If `repair` is given, the pool is damaged, and a new one is filled from that source.
-pub fn open(settings: &Settings, repair: Option<Origin>) -> Result<Opened, String> {
+pub fn open(config: &Live, repair: Option<Origin>) -> Result<Opened, String> {
+    let settings = &config.settings();
     own_pool::take_over(&settings.config)?;
     // Resolve symbolic links in the pool's path, because a rename must move the file itself and not a link to it.
     let home = place::pool_file(&settings.config).map(shm::behind_links);
     let settle = || home.as_deref().map_or(Ok(()), old_pool::settle);
     settle()?;
+    let kept_version = version::to_keep(settings, Differences::served_by(config).rdb_version);
+    let previous = (home.as_deref()).and_then(|home| Previous::look(&settings.config, home));
     let attempt = || {
-        open_at(settings, home.clone(), repair.clone()).or_else(|error| settle().and(Err(error)))
+        let summary = previous.as_ref().map(|it| &it.summary);
+        let opened = open_at(settings, home.clone(), summary, repair.clone());
+        let opened = opened.or_else(|error| settle().and(Err(error)))?;
+        Ok(Opened {
+            kept_version,
+            ..opened
+        })
     };
     let Some(home) = &home else {
         return attempt();
     };
+    let make_room = |previous| room::make_for_pool(&settings.config, home, previous);
     let opened = match attempt() {
-        Err(_) if room::make_for_pool(&settings.config, home) => attempt()?,
+        Err(_) if previous.as_ref().is_some_and(make_room) => attempt()?,
         opened => opened?,
     };
-    room::make_for_data(&settings.config, home, &opened);
-    Ok(opened)
+    let superseded = room::make_for_data(&settings.config, home, previous.as_ref(), &opened);
+    Ok(Opened {
+        superseded,
+        ..opened
+    })
 }
 
 fn open_at(
     settings: &Settings,
     home: Option<PathBuf>,
+    previous: Option<&Summary>,
     repair: Option<Origin>,
 ) -> Result<Opened, String> {
     let (settings, has_checksums) = (&settings.config, settings.added.pool.pool_checksums);
@@ -121,7 +144,7 @@ fn open_at(
         FailureNote::apply(&pool)
             .map_err(|error| format!("Can't open the pool '{}': {error}", pool.display()))?;
     }
-    let mut opened = choose(settings, home.as_deref(), shm, repair)?;
+    let mut opened = choose(settings, home.as_deref(), shm, previous, repair)?;
     opened.report.path = name.or(opened.report.path);
     if let Some(home) = &home {
         opened = shm::settle(settings, home, place::wants_shm(settings), opened)?;
@@ -147,11 +170,12 @@ fn open_at(
 }
 
 /// Opens the pool file `home`, or the pool in shared memory if `shm` is given. Then decides whether to use the pool's data or to load the
-/// snapshot or append-only files.
+/// snapshot or append-only files. `previous` describes the pool that the start has found.
 fn choose(
     settings: &Config,
     home: Option<&Path>,
     shm: Option<Arc<ShmPool>>,
+    previous: Option<&Summary>,
     mut repair: Option<Origin>,
 ) -> Result<Opened, String> {
     let pool = (shm.as_ref().map(|shm| shm.file())).or(home.map(Path::to_owned));
@@ -186,15 +210,20 @@ fn choose(
     };
     if let Some(pool) = pool.as_deref().filter(|_| keyspace.origin() == LOADING) {
         close(keyspace);
-        // The server ended while it was loading a file into this pool. The file still exists, so the partly filled pool can be deleted.
-        let aside = set_aside(pool, "partial").map_err(not_aside)?;
-        std::fs::remove_file(&aside)
+        // The server ended while it was loading a file into this pool.
+        let sources = [saving::file(settings), AofPlace::of(settings).manifest()];
+        let aside = match &shm {
+            Some(shm) if !sources.iter().any(|it| it.exists()) => shm.set_aside(pool, "partial"),
+            _ => set_aside(pool, "partial"),
+        };
+        let aside = aside.map_err(not_aside)?;
+        disposal::delete(&aside, Kind::UnfinishedPool(&sources))
             .map_err(|error| format!("Can't remove {}: {error}", aside.display()))?;
         (keyspace, report) = open_pool(settings, Some(pool))?;
         tracing::warn!("A file was being loaded when the server ended; it is loaded again");
     }
     let path = saving::file(settings);
-    let found = look_at(&path, &keyspace.origin()).map_err(|error| {
+    let mut found = look_at(&path, &keyspace.origin()).map_err(|error| {
         format!(
             "Fatal error: can't open the RDB file {} for reading: {error}",
             path.display()
@@ -220,15 +249,12 @@ fn choose(
         );
         files = None;
     }
-    let is_own = |fingerprint: &[u8; 16], marks: &Marks| {
-        !is_new && (*fingerprint == keyspace.origin() || lineage::is_left(&keyspace, &path, marks))
-    };
-    let is_own = found.as_ref().map(|(print, marks)| is_own(print, marks));
-    let marks = found.as_ref().map(|(_, marks)| marks);
-    // Decide whether the snapshot comes from another server. A new pool has no record of the server's own snapshot. So with a new pool, the
-    // snapshot counts as foreign only if EagleDB did not write it from any pool.
-    let is_foreign = is_own == Some(false)
-        && (!is_new || home.is_some() && marks.is_some_and(|marks| marks.pool.is_none()));
+    let is_own = found.as_ref().map(|(fingerprint, marks)| match is_new {
+        true => unused_snapshot::is_own(&path, marks, previous),
+        false => *fingerprint == keyspace.origin() || lineage::is_left(&keyspace, &path, marks),
+    });
+    // Without a pool file the server starts as Redis does, and always prefers its append-only files.
+    let is_foreign = is_own == Some(false) && home.is_some();
     if let Some(blank) = files.as_ref().filter(|_| is_foreign && keyspace.is_empty())
         && blank.remove_if_blank()?
     {
@@ -238,20 +264,17 @@ fn choose(
         );
         files = None;
     }
-    let mut is_followed = true;
     if let Some(mut files) = files {
         let reason = match is_new {
             true => None,
             false => files.reason_to_load(&keyspace, &report, used_at_ns)?,
         };
-        if !is_new && reason.is_none() {
-            if is_own == Some(false) {
-                // Do not mark the snapshot as known: the operator can still have it loaded, by turning `appendonly`
-                // off.
-                is_followed = false;
-                unused_snapshot::keep(settings, &path)?;
-            }
-        } else {
+        // A snapshot may be newer than files that the server had stopped writing.
+        if is_own == Some(false) || is_own.is_some() && is_new && files.are_left() {
+            unused_snapshot::keep(settings, &path)?;
+            found = None;
+        }
+        if is_new || reason.is_some() {
             if let Some(reason) = reason {
                 close(keyspace);
                 ((keyspace, report), old) = replace(reason)?;
@@ -267,7 +290,7 @@ fn choose(
         }
     } else if let Some((fingerprint, _)) = found.as_ref().filter(|_| loads) {
         let fingerprint = *fingerprint;
-        if is_own == Some(true) {
+        if !is_new && is_own == Some(true) {
             tracing::info!(
                 "{} is not loaded: the pool has all its data, and any later writes",
                 path.display()
@@ -290,14 +313,16 @@ fn choose(
     }
     // If this pool replaces an old one, do not record in it yet which snapshot file belongs to it. That record marks the new pool as
     // complete.
-    if is_followed && old.is_none() {
-        lineage::follow(&keyspace, &path, marks)
+    if old.is_none() {
+        lineage::follow(&keyspace, &path, found.as_ref().map(|(_, marks)| marks))
             .map_err(|error| format!("Can't write the pool: {error}"))?;
     }
     let is_ahead = old.as_ref().is_some_and(|old| old.reason == Reason::Ahead);
     let beside_ahead = home.filter(|home| is_ahead || find_released(home, Reason::Ahead).is_some());
     Ok(Opened {
         beside_ahead: beside_ahead.map(Path::to_owned),
+        superseded: Vec::new(),
+        kept_version: None,
         keyspace,
         report,
         took: Duration::ZERO,

@@ -1,65 +1,159 @@
-//! Frees disk space at startup, by deleting the [pool that a power cut has left behind](crate::command::unclean_pool) if that is safe.
+//! Finds out at startup which [unclean pools](crate::command::unclean_pool) are superseded, and deletes those if the start needs their disk
+//! space.
+//!
+//! A pool is superseded only by the start that finds it unclean, and only if that start loads the files that this very pool has written
+//! last. A cache needs no files. The pools that it had superseded pass to the new pool with it.
 
-use super::{Opened, Source, append_only, place, shm};
+use super::{Opened, Source, place, shm};
 use crate::command::unclean_pool::{self, SPARE_BYTES};
 use crate::command::{leftovers, saving};
-use eagle_base::config::Config;
+use eagle_base::config::{Config, EvictionPolicy};
+use eagle_base::whole_file::superseded::{Successor, Superseded, SupersededPool};
+use eagle_core::pmem::Summary;
+use eagle_persist::aof::written::were_written_by;
 use eagle_persist::aof::{AofPlace, Manifest, verify};
+use eagle_persist::load::{has_only_notes, marks_of};
 use eagle_persist::trailer::{self, Trailer};
+use eagle_persist::{disposal, lineage};
 use std::fs::File;
-use std::path::Path;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 
-/// Deletes the pool that a power cut has left behind, if the disk is too full for a new pool and the data exists elsewhere. Call this when
-/// no pool could be opened. Returns true if space was freed.
-pub(super) fn make_for_pool(settings: &Config, home: &Path) -> bool {
-    let has_append_only = || matches!(append_only::look(settings), Ok(Some(_)));
-    unclean_pool::deletable_bytes(home).is_some()
-        && unclean_pool::lacks_room(home, 0)
-        && has_other_copy(settings, has_append_only())
-        && unclean_pool::delete_for_room(home)
+/// The pool that a start finds, before the start has changed any file.
+pub(super) struct Previous {
+    pub summary: Summary,
+    inode: u64,
+    /// What can take its place if it turns out to be unclean.
+    successor: Option<Successor>,
 }
 
-/// Deletes the pool that a power cut has left behind, if the data to be loaded needs its disk space. If that pool is the only copy of the
-/// data, it is protected instead. Call this before any file is loaded.
-pub(super) fn make_for_data(settings: &Config, home: &Path, opened: &Opened) {
-    let Some(unclean_bytes) = unclean_pool::deletable_bytes(home) else {
-        return;
-    };
+impl Previous {
+    pub fn look(settings: &Config, home: &Path) -> Option<Previous> {
+        let (summary, pool) = (Summary::read(home).ok()??, File::open(home).ok()?);
+        let has_own_files = || {
+            let place = AofPlace::of(settings);
+            were_written_by(&pool, &place, &Manifest::read(&place).ok()??).ok()
+        };
+        let has_own_snapshot = || {
+            let open = || File::open(saving::file(settings)).ok();
+            let is_last = lineage::was_last_of(&summary, &marks_of(&open()?).ok()?);
+            Some(is_last && !has_only_notes(&open()?).ok()?)
+        };
+        let successor = if is_cache(settings) {
+            Some(Successor::Origin)
+        } else if settings.persistence.appendonly {
+            (has_own_files() == Some(true)).then_some(Successor::Files)
+        } else {
+            let is_saved =
+                !settings.persistence.save.is_empty() && has_own_snapshot() == Some(true);
+            is_saved.then_some(Successor::Snapshot)
+        };
+        Some(Previous {
+            summary,
+            inode: pool.metadata().ok()?.ino(),
+            successor,
+        })
+    }
+
+    /// Its new name, if the start has found it unclean.
+    fn unclean(&self, home: &Path) -> Option<PathBuf> {
+        let is_it = |path: &PathBuf| path.metadata().is_ok_and(|it| it.ino() == self.inode);
+        disposal::numbered(home, "unclean").into_iter().find(is_it)
+    }
+
+    /// The pools that its successor supersedes, including itself.
+    fn with_earlier(&self, home: &Path) -> Option<Vec<SupersededPool>> {
+        let own = SupersededPool::new(self.unclean(home)?, self.successor?)?;
+        let mut pools = superseded_by(self.summary.id, home);
+        pools.push(own);
+        Some(pools)
+    }
+}
+
+/// Whether the server may evict any key. If so, its data can be fetched again from elsewhere.
+fn is_cache(config: &Config) -> bool {
+    let policy = config.memory.maxmemory_policy;
+    config.memory.maxmemory != 0 && policy != EvictionPolicy::NoEviction && !policy.is_volatile()
+}
+
+fn superseded_by(heir: [u8; 16], home: &Path) -> Vec<SupersededPool> {
+    let found = Some(Superseded::read(home)).filter(|found| found.heir == heir);
+    found.unwrap_or_default().pools
+}
+
+/// Deletes the superseded pools if the disk is too full for a new pool. Call this when no pool could be opened. Returns true if space was
+/// freed.
+pub(super) fn make_for_pool(settings: &Config, home: &Path, previous: &Previous) -> bool {
+    previous.with_earlier(home).is_some_and(|pools| {
+        unclean_pool::lacks_room(home, 0)
+            && is_intact(settings, previous.successor)
+            && unclean_pool::delete_for_room(&pools)
+    })
+}
+
+/// Returns the pools that are superseded once the data are loaded. Deletes them now if the data need their disk space. Call this before any
+/// file is loaded.
+pub(super) fn make_for_data(
+    settings: &Config,
+    home: &Path,
+    previous: Option<&Previous>,
+    opened: &Opened,
+) -> Vec<SupersededPool> {
     let is_new = opened.report.created || opened.report.quarantined.is_some();
-    let loads_append_only = matches!(opened.source, Some(Source::Files(_)));
-    let is_kept_in_files = opened.source.is_some() && writes_files(settings);
-    if is_new && !is_kept_in_files && !unclean_pool::is_cache(settings) {
-        return unclean_pool::protect(home);
-    }
-    // With `appendonly yes`, also count the space for a base file, because the start may write one.
-    let needed = match is_new {
-        true => unclean_bytes * (1 + u64::from(settings.persistence.appendonly)),
-        false => opened.keyspace.used_bytes() * u64::from(settings.persistence.appendonly),
+    let successor = previous.and_then(|it| it.successor);
+    let is_loaded = matches!(
+        (successor, &opened.source),
+        (Some(Successor::Origin), _)
+            | (Some(Successor::Files), Some(Source::Files(_)))
+            | (Some(Successor::Snapshot), Some(Source::Snapshot(_)))
+    );
+    let pools = match previous {
+        _ if !is_new => superseded_by(opened.keyspace.pool_id(), home),
+        // A pool that somebody has copied here is not the server's own.
+        Some(previous) if is_loaded && !opened.report.was_copied => {
+            previous.with_earlier(home).unwrap_or_default()
+        }
+        _ => Vec::new(),
     };
-    if unclean_pool::lacks_room(home, needed)
-        && (!is_new || has_other_copy(settings, loads_append_only))
+    if let Some(unclean) = previous
+        .and_then(|it| it.unclean(home))
+        .filter(|_| is_new && pools.is_empty())
     {
-        unclean_pool::delete_for_room(home);
+        tracing::warn!(
+            "No file is known to have the data of {}, so it stays until you delete it",
+            unclean.display()
+        );
     }
+    let bytes = match pools.last() {
+        None => return pools,
+        Some(last) if is_new => leftovers::stored_bytes(&last.path),
+        Some(_) => opened.keyspace.used_bytes(),
+    };
+    // With `appendonly yes`, also count the space for a base file, because the start may write one.
+    let copies = u64::from(is_new) + u64::from(settings.persistence.appendonly);
+    if unclean_pool::lacks_room(home, bytes * copies) && (!is_new || is_intact(settings, successor))
+    {
+        unclean_pool::delete_for_room(&pools);
+    }
+    pools
 }
 
-fn writes_files(settings: &Config) -> bool {
-    settings.persistence.appendonly || !settings.persistence.save.is_empty()
-}
-
-/// Returns true if the pool that a power cut has left behind may be deleted. It may if the server is a cache, or if the server's files
-/// match their checksums. `is_append_only` selects the files to verify: the append-only files, or else the snapshot.
-fn has_other_copy(settings: &Config, is_append_only: bool) -> bool {
-    if unclean_pool::is_cache(settings) {
-        return true;
+/// Whether the files that are to be loaded match their checksums.
+fn is_intact(settings: &Config, successor: Option<Successor>) -> bool {
+    match successor {
+        None => false,
+        Some(Successor::Origin) => true,
+        Some(Successor::Files) => {
+            let place = AofPlace::of(settings);
+            let manifest = Manifest::read(&place).ok().flatten();
+            manifest.is_some_and(|it| verify::are_intact(&place, &it).unwrap_or(false))
+        }
+        Some(Successor::Snapshot) => {
+            let file = File::open(saving::file(settings));
+            let checked = file.and_then(|file| trailer::check(&file, || Ok(())));
+            matches!(checked, Ok(Trailer::Matches))
+        }
     }
-    if is_append_only {
-        let place = AofPlace::of(settings);
-        let manifest = Manifest::read(&place).ok().flatten();
-        return manifest.is_some_and(|it| verify::are_intact(&place, &it).unwrap_or(false));
-    }
-    let check = || File::open(saving::file(settings)).and_then(|it| trailer::check(&it, || Ok(())));
-    writes_files(settings) && matches!(check(), Ok(Trailer::Matches))
 }
 
 /// If the disk is full, adds the names of the leftover files to the fatal `error`.

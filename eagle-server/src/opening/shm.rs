@@ -114,6 +114,8 @@ pub(super) fn settle(
         replacement: opened.replacement,
         is_saved: opened.is_saved,
         beside_ahead: opened.beside_ahead,
+        superseded: opened.superseded,
+        kept_version: opened.kept_version,
     })
 }
 

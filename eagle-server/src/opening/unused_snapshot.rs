@@ -1,17 +1,28 @@
 //! Preserves a snapshot file that an operator has put in place while the server has append-only files with data. Such a snapshot is not
-//! loaded, and the server's next snapshot would overwrite it.
+//! loaded, and the server's next snapshot needs its name.
 
 use crate::command::leftovers;
 use eagle_base::config::Config;
-use eagle_base::whole_file::sync_folder;
-use eagle_persist::load::fingerprint;
-use std::fs::{self, File};
-use std::io;
-use std::path::{Path, PathBuf};
+use eagle_core::pmem::Summary;
+use eagle_persist::load::Marks;
+use eagle_persist::{disposal, lineage};
+use std::fs::File;
+use std::path::Path;
 
-/// Creates a hard link `<path>.unused-N` to the snapshot at `path`, unless an earlier start has already done so.
+/// Whether the snapshot at `path` is the server's own last one, although its pool is new. `previous` is the pool before that, if there was
+/// one.
+pub(super) fn is_own(path: &Path, marks: &Marks, previous: Option<&Summary>) -> bool {
+    match previous {
+        Some(pool) if lineage::was_last_of(pool, marks) => true,
+        Some(pool) if lineage::is_place(pool.left[0], path) => false,
+        _ => File::open(path)
+            .is_ok_and(|file| lineage::is_written_here(&file, path).unwrap_or(false)),
+    }
+}
+
+/// Renames the snapshot at `path` to `<path>.unused-N`.
 pub(super) fn keep(settings: &Config, path: &Path) -> Result<(), String> {
-    let kept = link(path).map_err(|error| {
+    let kept = disposal::keep_snapshot(path).map_err(|error| {
         format!(
             "{} is not loaded, and can't be kept under another name: {error}. Move it away",
             path.display()
@@ -23,22 +34,4 @@ pub(super) fn keep(settings: &Config, path: &Path) -> Result<(), String> {
         leftovers::unused_snapshot_advice(settings, &kept)
     );
     Ok(())
-}
-
-fn link(path: &Path) -> io::Result<PathBuf> {
-    let print_of = |path: &Path| fingerprint(&mut File::open(path)?);
-    let print = print_of(path)?;
-    let earlier = leftovers::beside(path, &["unused"]);
-    if let Some(same) = earlier
-        .into_iter()
-        .find(|it| print_of(it).ok() == Some(print))
-    {
-        return Ok(same);
-    }
-    let mut names = (1_u32..).map(|number| path.with_added_extension(format!("unused-{number}")));
-    let kept = names
-        .find(|name| !name.exists())
-        .ok_or(io::ErrorKind::AlreadyExists)?;
-    fs::hard_link(path, &kept).or_else(|_| fs::rename(path, &kept))?;
-    sync_folder(&kept).map(|()| kept)
 }

@@ -2,7 +2,7 @@
 
 use crate::background::cron;
 use crate::command;
-use crate::command::{append_log, own_files, replacement};
+use crate::command::{append_log, own_files, replacement, unclean_pool};
 use crate::net::{Listener, Listening, Pool};
 use crate::node::Node;
 use crate::node::repair::{Origin, Replacement};
@@ -10,10 +10,11 @@ use crate::opening::Source;
 use crate::server::service_manager::ServiceManager;
 use crate::server::signals;
 use crate::session::{PauseMode, PausedBy};
-use eagle_base::clock::unix_ms;
+use eagle_base::clock::steady_ms;
 use eagle_base::config::Config;
 use eagle_base::process::reconfigure::worker_count;
 use eagle_base::process::threads::{finish_offloaded, offload};
+use eagle_base::whole_file::superseded::SupersededPool;
 use eagle_cluster as cluster;
 use eagle_cluster::lossless::DataSource;
 use std::pin::pin;
@@ -26,7 +27,7 @@ use std::time::Duration;
 pub(super) async fn serve_until_shutdown(
     node: &Arc<Node>,
     listeners: Vec<Listener>,
-    source: Option<Source>,
+    (source, superseded): (Option<Source>, Vec<SupersededPool>),
     bus: Option<&mut cluster::start::Running>,
     service_manager: &ServiceManager,
 ) -> Result<Option<u64>, String> {
@@ -58,7 +59,7 @@ pub(super) async fn serve_until_shutdown(
         command::ancestry::begin_new_pool(node, data_source, is_restore);
     }
     let mut loading = pin!(async {
-        let outcome = make_ready(node, source).await;
+        let outcome = make_ready(node, source, superseded).await;
         command::sharing::hold_clients(node);
         outcome
     });
@@ -164,15 +165,20 @@ fn log_ready(settings: &Config) {
 }
 
 /// Loads a file if there is one, and starts the append-only file if it is enabled.
-async fn make_ready(node: &Arc<Node>, source: Option<Source>) -> Result<(), String> {
+async fn make_ready(
+    node: &Arc<Node>,
+    source: Option<Source>,
+    superseded: Vec<SupersededPool>,
+) -> Result<(), String> {
     if !node.config.load().persistence.appendonly {
-        return load(node, source).await;
+        append_log::leave_own(node);
+        return load(node, source, superseded).await;
     }
     // Clients that are connected already must not write between the end of the loading and the start of the
     // append-only file.
     node.pause
-        .start(PausedBy::Server, u64::MAX, PauseMode::Write, unix_ms());
-    let mut outcome = load(node, source).await;
+        .start(PausedBy::Server, u64::MAX, PauseMode::Write, steady_ms());
+    let mut outcome = load(node, source, superseded).await;
     if outcome.is_ok() && !node.shutdown.is_requested() {
         let owner = node.clone();
         let mut starting = pin!(offload(move || append_log::start(&owner)));
@@ -191,13 +197,20 @@ async fn make_ready(node: &Arc<Node>, source: Option<Source>) -> Result<(), Stri
 }
 
 /// Loads a file, if there is one, while this thread continues with other work. Stops if the server is shut down.
-async fn load(node: &Arc<Node>, source: Option<Source>) -> Result<(), String> {
-    if source.is_none() && !node.is_replacing_pool() {
+/// The `superseded` pools may be deleted afterwards.
+async fn load(
+    node: &Arc<Node>,
+    source: Option<Source>,
+    superseded: Vec<SupersededPool>,
+) -> Result<(), String> {
+    if source.is_none() && !node.is_replacing_pool() && superseded.len() <= 1 {
+        unclean_pool::keep_one(node, superseded);
         return Ok(());
     }
     let owner = node.clone();
     let mut loading = pin!(offload(move || {
         source.map_or(Ok(()), |source| source.load_into(&owner))?;
+        unclean_pool::keep_one(&owner, superseded);
         replacement::after_loading(&owner)
     }));
     let loaded = tokio::select! {

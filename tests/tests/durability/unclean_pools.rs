@@ -3,11 +3,12 @@
 
 use std::path::Path;
 
+use eagledb_tests::archives::text;
 use eagledb_tests::damage::{flip, reboot};
 use eagledb_tests::disk::Disk;
 use eagledb_tests::preset::Preset;
 use eagledb_tests::replicas::LONG;
-use eagledb_tests::{Launch, Server, wait_until};
+use eagledb_tests::{Launch, Server, admin, wait_until};
 
 const KEYS: i64 = 400;
 
@@ -40,7 +41,9 @@ fn cut_power(server: &mut Server, pool: &Path) {
 fn unclean(folder: &Path) -> Vec<String> {
     let names = folder.read_dir().unwrap().flatten();
     let names = names.map(|entry| entry.file_name().into_string().unwrap());
-    names.filter(|name| name.contains(".unclean-")).collect()
+    let mut names = Vec::from_iter(names.filter(|name| name.contains(".unclean-")));
+    names.sort_unstable();
+    names
 }
 
 fn health(server: &Server) -> String {
@@ -49,7 +52,7 @@ fn health(server: &Server) -> String {
 
 #[test]
 fn one_is_kept_and_listed() {
-    for preset in Preset::ALL {
+    for preset in [Preset::Durable, Preset::Cache] {
         let mut server = preset.launch().start();
         let pool = server.dir().join("eagle.pool");
         for _ in 0..3 {
@@ -145,6 +148,68 @@ fn the_only_copy_stays_and_is_named() {
         let finding = health.lines().find(|it| it.contains("disk_nearly_full"));
         finding.is_some_and(|line| line.contains("pool.unclean-1"))
     });
+    assert_eq!(unclean(disk.dir()), ["pool.unclean-1", "pool.unclean-2"]);
+}
+
+/// Earlier releases have left such pools without any mark.
+#[test]
+fn a_pool_of_unknown_origin_and_its_salvage_stay() {
+    for preset in [Preset::Durable, Preset::Cache] {
+        let mut server = Launch::eagledb().start();
+        server.client().call(&["SET", "only", "here"]).assert_ok();
+        let pool = server.dir().join("eagle.pool");
+        cut_power(&mut server, &pool);
+        let [old, salvaged] =
+            ["unclean-1", "unclean-1.rdb"].map(|it| pool.with_added_extension(it));
+        std::fs::rename(&pool, &old).unwrap();
+        admin::run(&["pool", "salvage", text(&old), text(&salvaged)]);
+        server.set_option("preset", preset.name());
+        server.start();
+        for _ in 0..2 {
+            cut_power(&mut server, &pool);
+            server.start();
+        }
+        let expected =
+            ["unclean-1", "unclean-1.rdb", "unclean-3"].map(|it| format!("eagle.pool.{it}"));
+        assert_eq!(unclean(server.dir()), expected);
+        assert!(!health(&server).contains("unclean-1.rdb"));
+    }
+}
+
+#[test]
+fn files_that_the_pool_had_stopped_writing_do_not_supersede_it() {
+    let mut server = Preset::Durable.launch().option("save", "").start();
+    let pool = server.dir().join("eagle.pool");
+    server.client().call(&["SET", "early", "v"]).assert_ok();
+    assert!(server.stop().success());
+    server.set_option("appendonly", "no");
+    server.start();
+    server.client().call(&["SET", "late", "v"]).assert_ok();
+    server.set_option("appendonly", "yes");
+    for _ in 0..3 {
+        cut_power(&mut server, &pool);
+        server.start();
+    }
+    assert_eq!(
+        unclean(server.dir()),
+        ["eagle.pool.unclean-1", "eagle.pool.unclean-3"]
+    );
+}
+
+#[test]
+fn a_cache_counts_it_as_room() {
+    let Some(disk) = Disk::mount("200m") else {
+        return;
+    };
+    let mut server = start_on(&disk, Preset::Cache.launch());
+    let size = |server: &Server| server.client().info_number("memory", "maxmemory").unwrap();
+    let before = size(&server);
+    cut_power(&mut server, &disk.path("pool"));
+    for _ in 0..2 {
+        server.start();
+        assert!(size(&server).abs_diff(before) < 1 << 20, "{}", server.log());
+        assert!(server.stop().success());
+    }
     assert_eq!(unclean(disk.dir()), ["pool.unclean-1"]);
 }
 

@@ -4,6 +4,7 @@
 
 pub mod aof;
 mod backlog;
+pub mod disposal;
 pub mod encoder;
 pub mod failure_note;
 pub mod index_notes;

@@ -13,8 +13,9 @@
 //! Snapshots written to other places (CONFIG SET dir, SAVE, and back) are not tracked. In a new place, as after all
 //! files were moved, the pool takes any of its own snapshots for the last one.
 
-use super::load::{Marks, marks_of};
+use super::load::{Marks, marks_of, read_notes};
 use super::snapshot::pool_name;
+use eagle_core::pmem::Summary;
 use eagle_core::store::Keyspace;
 use std::fs::{File, Metadata};
 use std::io;
@@ -25,6 +26,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// The pool's origin (normally the fingerprint of the file it was loaded from) while files are being loaded.
 pub const LOADING: [u8; 16] = [0xff; 16];
+
+/// The AUX field with the [`file_mark`] of a snapshot.
+pub(crate) const FILE_NOTE: &str = "eagledb-file";
 
 /// No snapshot.
 const NONE: u64 = u64::MAX;
@@ -85,6 +89,36 @@ pub fn is_left(keyspace: &Keyspace, path: &Path, marks: &Marks) -> bool {
     let is_new_place = !is_place(record.place, path);
     let is_expected = is_new_place || [record.last, record.coming].contains(&marks.number);
     marks.pool.as_deref() == Some(&pool_name(keyspace)) && is_expected
+}
+
+/// Identifies the open `file` and its place `path`. A snapshot contains the mark of the file that it was written to, which tells it from
+/// its copies when there is no pool to ask.
+pub(crate) fn file_mark(file: &File, path: &Path) -> io::Result<String> {
+    let found = file.metadata()?;
+    let born = found.created().ok();
+    let born = born.and_then(|born| born.duration_since(UNIX_EPOCH).ok());
+    let words = [
+        place_of(path),
+        found.ino(),
+        born.unwrap_or_default().as_nanos() as u64,
+    ];
+    let hash = xxh3_64(words.map(u64::to_le_bytes).as_flattened());
+    Ok(format!("{hash:016x}"))
+}
+
+/// Whether a server has written the snapshot `file` at `path`. That is false for a file that was copied there, or moved from elsewhere.
+pub fn is_written_here(file: &File, path: &Path) -> io::Result<bool> {
+    let (mark, mut is_same) = (file_mark(file, path)?, false);
+    read_notes(file, |name, value| {
+        is_same |= name == FILE_NOTE.as_bytes() && value == mark;
+    })?;
+    Ok(is_same)
+}
+
+/// Whether a snapshot with these marks is the last one that a closed or unclean pool has written or found.
+pub fn was_last_of(pool: &Summary, marks: &Marks) -> bool {
+    let [_, last, coming] = pool.left;
+    marks.number != 0 && [last, coming].contains(&marks.number)
 }
 
 /// Tracks the file at `path` from now on: the one with these marks, or none if there is no file.

@@ -560,7 +560,7 @@ pub fn stream_of(path: &Path) -> io::Result<Option<StreamPosition>> {
 }
 
 /// Passes the notes (AUX fields) before the first key to `take`.
-fn read_notes(mut file: &File, mut take: impl FnMut(&[u8], &str)) -> io::Result<()> {
+pub(crate) fn read_notes(mut file: &File, mut take: impl FnMut(&[u8], &str)) -> io::Result<()> {
     file.rewind()?;
     let bytes = file.metadata()?.len();
     let Ok(mut reader) = Reader::begin_of(Versions::Any, file, bytes, false) else {
@@ -580,7 +580,7 @@ fn read_notes(mut file: &File, mut take: impl FnMut(&[u8], &str)) -> io::Result<
 }
 
 /// Whether a snapshot is readable, and has neither keys nor functions.
-pub(crate) fn has_only_notes(file: &File) -> io::Result<bool> {
+pub fn has_only_notes(file: &File) -> io::Result<bool> {
     let bytes = file.metadata()?.len();
     let Ok(mut reader) = Reader::begin_of(Versions::Any, file, bytes, false) else {
         return Ok(false);

@@ -8,6 +8,7 @@
 //! A new pool counts as complete once it has [recorded which snapshot file belongs to it](crate::lineage::follow), and it serves no client
 //! before that. So after a crash, a new pool without that record can safely be deleted.
 
+use crate::disposal::{self, Kind};
 use crate::shm_pool::{self, Found, ShmPool};
 use eagle_base::whole_file::sync_folder;
 use eagle_core::pmem::{self, OpenError, Summary};
@@ -89,20 +90,22 @@ impl OldPool {
     /// complete, gives the old pool its final name and returns that name. No process may have either pool open.
     pub fn restore(&self) -> io::Result<Option<PathBuf>> {
         shm_pool::tidy(&self.home)?;
+        let delete =
+            |new: PathBuf| disposal::delete(&new, Kind::UnfinishedPool(&[self.path()])).map(drop);
         match shm_pool::find(&self.home)? {
             Found::Pool(shm) if is_complete(&shm.file())? => return self.release().map(Some),
             Found::Pool(shm) => {
-                fs::remove_file(shm.file())?;
+                delete(shm.file())?;
                 // The pool's file is gone now, so `move_home` only frees the shared memory.
                 shm.move_home()?;
                 fs::remove_file(&self.home)?;
             }
-            Found::Lost(lost) => fs::remove_file(lost.set_aside()?)?,
+            Found::Lost(lost) => delete(lost.set_aside()?)?,
             Found::NoMarker if !self.home.try_exists()? => {}
             Found::NoMarker if is_complete(&self.home)? => return self.release().map(Some),
             // Rename the incomplete new pool before deleting it. Renaming takes the pool's lock, and so fails if another server is using
             // the pool.
-            Found::NoMarker => fs::remove_file(pmem::set_aside(&self.home, "partial")?)?,
+            Found::NoMarker => delete(pmem::set_aside(&self.home, "partial")?)?,
         }
         pmem::rename(&self.path(), &self.home).map_err(io::Error::other)?;
         sync_folder(&self.home).map(|()| None)

@@ -15,6 +15,7 @@ use super::pace::Pace;
 use super::sink::Sink;
 use super::staged::Staged;
 use crate::aof::sum::Summing;
+use crate::disposal::{self, Kind};
 use crate::indexes;
 use eagle_base::position::{self, Position};
 use eagle_base::propagation::label;
@@ -24,6 +25,7 @@ use eagle_core::store::{DATABASES_MAX, Keyspace, RING_LABEL_BYTES, Snapshot};
 use eagle_rdb::module_type::Modules;
 use eagle_rdb::writer::Use;
 use eagle_rdb::{Compression, Format, LeftOut};
+use rustix::io::Errno;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -119,10 +121,13 @@ pub fn write(
     at_cut: impl FnOnce(),
 ) -> io::Result<()> {
     let draft = Draft::create(temporary(&plan.path), &plan.path, 0o666)?;
-    let number = plan.number;
+    let (number, mark) = (plan.number, lineage::file_mark(draft.file(), &plan.path)?);
     let numbered = |snapshot: &Snapshot<'_>| {
         at_cut();
-        let mut notes = vec![(NUMBER_NOTE, number.to_string())];
+        let mut notes = vec![
+            (NUMBER_NOTE, number.to_string()),
+            (lineage::FILE_NOTE, mark),
+        ];
         if keyspace.ring_is_on() {
             notes.extend(stream_notes(&keyspace.ring_label(), snapshot.ring_head()));
             let at = Position::of_backlog(keyspace, snapshot.ring_head());
@@ -133,10 +138,38 @@ pub fn write(
     let (form, incremental_fsync) = (&plan.form, plan.incremental_fsync);
     let file = (draft, plan.path.as_path());
     let draft = fill(keyspace, form, progress, file, incremental_fsync, numbered)?;
+    keep_foreign(keyspace, &plan.path)?;
     lineage::leave(keyspace, &plan.path, number, || {
         draft.replace()?;
         sync_folder(&plan.path)
     })
+}
+
+/// Sets the file at `path` aside, unless a snapshot may overwrite it.
+fn keep_foreign(keyspace: &Keyspace, path: &Path) -> io::Result<()> {
+    if !path.symlink_metadata().is_ok_and(|found| found.is_file()) {
+        return Ok(());
+    }
+    match disposal::allows(path, Kind::Snapshot(keyspace)) {
+        Ok(true) => return Ok(()),
+        // A lack of descriptors says nothing about the file.
+        Err(error)
+            if matches!(
+                Errno::from_io_error(&error),
+                Some(Errno::MFILE | Errno::NFILE)
+            ) =>
+        {
+            return Err(error);
+        }
+        _ => {}
+    }
+    let kept = disposal::keep_snapshot(path)?;
+    tracing::warn!(
+        "This server has neither written nor loaded {}, so it keeps that file as {}",
+        path.display(),
+        kept.display()
+    );
+    Ok(())
 }
 
 /// AUX fields with the position in the replication stream. A replica that has the stream up to there can continue

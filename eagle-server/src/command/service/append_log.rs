@@ -4,11 +4,13 @@ use super::replication::fsync_claim;
 use super::saving;
 use crate::node::shutdown::ShutdownRequest;
 use crate::node::{Node, unix_ms};
+use eagle_base::clock::steady_s;
 use eagle_base::config::{Change, Config};
 use eagle_base::process::affinity::Work;
 use eagle_base::process::threads;
-use eagle_persist::aof::written::{Resume, is_altered};
+use eagle_persist::aof::written::{Resume, Standing, is_altered, standing};
 use eagle_persist::aof::{self, AofPlace, Job, Manifest, Mode, Terms};
+use eagle_persist::disposal::{self, Kind};
 use eagle_persist::encoder::Spelling;
 use eagle_persist::snapshot::{Form, Parts};
 use std::io;
@@ -60,9 +62,43 @@ fn turn(node: &Arc<Node>, change: &Change<'_>) -> io::Result<()> {
             tell_if_unnoted(aof::leave(&place, &saving::file(change.old), since_s));
         }
     } else if !node.is_replacing_pool() {
+        keep_foreign(node, change.new)?;
         begin(node, change.new)?;
     }
     Ok(())
+}
+
+/// Keeps a copy of append-only files that a rewrite must not replace. Call this before a rewrite while `appendonly` has been off, because no
+/// start has compared the files with the pool then.
+fn keep_foreign(node: &Node, config: &Config) -> io::Result<()> {
+    let place = AofPlace::of(config);
+    // A rewrite fails if it cannot read the manifest. One that is running has made this check.
+    let Ok(Some(manifest)) = Manifest::read(&place) else {
+        return Ok(());
+    };
+    let kind = Kind::AppendOnlyFiles(&node.keyspace, &place, &manifest);
+    if !node.append_log.is_rewriting()
+        && !disposal::allows(&place.manifest(), kind).unwrap_or(false)
+    {
+        tracing::warn!(
+            "This pool has neither written nor loaded the append-only files, so they are kept in {}",
+            place.copy_aside(&manifest)?.display()
+        );
+    }
+    Ok(())
+}
+
+/// Notes in the pool's own append-only files, if there are any, that it goes on without them. Call this at a start with `appendonly no`.
+pub(crate) fn leave_own(node: &Node) {
+    let place = AofPlace::of(&node.config.load());
+    if let Ok(Some(manifest)) = Manifest::read(&place)
+        && matches!(
+            standing(&node.keyspace, &place, &manifest, false),
+            Ok(Standing::Held)
+        )
+    {
+        tell_if_unnoted(aof::leave_late(&place));
+    }
 }
 
 /// Turns the append-only file on if it is off, and writes its first base file in the background.
@@ -202,7 +238,7 @@ pub fn follow(node: &Arc<Node>) {
         u64::from(persistence.auto_aof_rewrite_percentage),
         persistence.auto_aof_rewrite_min_size,
     );
-    if log.is_due(percentage, bytes_min, unix_ms() / 1000)
+    if log.is_due(percentage, bytes_min, steady_s())
         && let Err(error) = in_background(node, &config)
     {
         tracing::warn!("Can't rewrite append only file in background: {error}");
@@ -211,6 +247,9 @@ pub fn follow(node: &Arc<Node>) {
 
 /// Starts a rewrite in the background. Returns false if one is running.
 pub fn in_background(node: &Arc<Node>, config: &Config) -> io::Result<bool> {
+    if node.append_log.figures().mode == Mode::Off {
+        keep_foreign(node, config)?;
+    }
     let Some(rewrite_guard) = node.append_log.begin_rewrite() else {
         return Ok(false);
     };

@@ -5,9 +5,8 @@ use crate::node::Node;
 use eagle_base::config::Config;
 use eagle_core::text::human_bytes::human_bytes;
 use eagle_metrics::health::listed;
-use eagle_persist::aof::{AofPlace, Mode};
-use eagle_persist::load::marks_of;
-use std::fs::File;
+use eagle_persist::aof::AofPlace;
+use eagle_persist::disposal::{self, Kind, numbered};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -20,14 +19,6 @@ pub(crate) fn pool_home(node: &Node) -> Option<PathBuf> {
     }
 }
 
-/// The files named `<path>.<kind>-*` for one of the `kinds`.
-pub(crate) fn beside(path: &Path, kinds: &[&str]) -> Vec<PathBuf> {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let starts = Vec::from_iter(kinds.iter().map(|kind| format!("{name}.{kind}-")));
-    let is_match = |name: &str| starts.iter().any(|start| name.starts_with(start));
-    files_in(&path.with_file_name(""), is_match)
-}
-
 fn files_in(folder: &Path, is_match: impl Fn(&str) -> bool) -> Vec<PathBuf> {
     let entries = folder.join(".").read_dir().into_iter().flatten().flatten();
     let names = entries.map(|entry| entry.file_name());
@@ -36,7 +27,7 @@ fn files_in(folder: &Path, is_match: impl Fn(&str) -> bool) -> Vec<PathBuf> {
 }
 
 /// The disk space of a file, or of the files in a folder.
-pub(super) fn stored_bytes(path: &Path) -> u64 {
+pub(crate) fn stored_bytes(path: &Path) -> u64 {
     match path.symlink_metadata() {
         Ok(found) if found.is_dir() => {
             let files = files_in(path, |_| true);
@@ -49,19 +40,26 @@ pub(super) fn stored_bytes(path: &Path) -> u64 {
 /// The leftover files, each with its disk space, the largest first. `home` is the path of the pool.
 pub(crate) fn find(config: &Config, home: Option<&Path>) -> Vec<(PathBuf, u64)> {
     let place = AofPlace::of(config);
-    let mut pools = home.map_or_else(Vec::new, |home| {
-        beside(home, &["unclean", "damaged", "replaced"])
-    });
-    // Do not list an old pool as a leftover while the new pool is incomplete, because the old pool may be the only copy of the data.
-    pools.retain(|pool| {
-        let extension = pool.extension().unwrap_or_default();
-        !extension.to_string_lossy().contains("-pending-")
-    });
+    // An old pool with `pending` in its name is not listed: the new pool is incomplete, so the old one may be the only copy of the data.
+    let reasons = [
+        "unclean",
+        "damaged",
+        "replaced",
+        "replaced-ahead",
+        "partial",
+    ];
+    let pools = home.map(|home| reasons.map(|reason| numbered(home, reason)).concat());
+    let (dir, kept) = (
+        Path::new(&config.process.dir),
+        format!("{}.kept-", config.persistence.dbfilename),
+    );
     let paths = [
-        pools,
-        beside(place.folder(), &["unused"]),
-        beside(&saving::file(config), &["unused", "kept"]),
+        pools.unwrap_or_default(),
+        numbered(place.folder(), "unused"),
+        numbered(&saving::file(config), "unused"),
+        files_in(dir, |name| name.starts_with(&kept)),
         files_in(place.folder(), |name| name.contains(".behind-")),
+        abandoned_snapshots(config),
     ];
     let sized = paths.into_iter().flatten().map(|path| {
         let bytes = stored_bytes(&path);
@@ -72,9 +70,9 @@ pub(crate) fn find(config: &Config, home: Option<&Path>) -> Vec<(PathBuf, u64)> 
     sized
 }
 
-/// Deletes the temporary files of snapshots that a crash has interrupted. It deletes only files that have been unchanged for a while,
-/// because other servers may share the directory, even from other containers. It never deletes files of Redis.
-fn remove_interrupted_snapshots(config: &Config) {
+/// The temporary snapshot files that no process writes any more. They must have been unchanged for a while, because other servers may share
+/// the directory, even from other containers.
+fn abandoned_snapshots(config: &Config) -> Vec<PathBuf> {
     const UNCHANGED: Duration = Duration::from_secs(600);
     let has_no_writer = |name: &str| {
         let pid = name
@@ -83,28 +81,26 @@ fn remove_interrupted_snapshots(config: &Config) {
         let pid = pid.and_then(|pid| pid.parse::<u32>().ok());
         pid.is_some_and(|pid| !Path::new("/proc").join(pid.to_string()).exists())
     };
-    let is_interrupted = |path: &Path| {
-        let file = File::open(path).ok()?;
-        let is_old = file.metadata().ok()?.modified().ok()?.elapsed().ok()? > UNCHANGED;
-        Some(is_old && marks_of(&file).ok()?.pool.is_some())
-    };
-    for path in files_in(Path::new(&config.process.dir), has_no_writer) {
-        if is_interrupted(&path) == Some(true) && std::fs::remove_file(&path).is_ok() {
+    let age = |path: &Path| path.metadata().ok()?.modified().ok()?.elapsed().ok();
+    let mut found = files_in(Path::new(&config.process.dir), has_no_writer);
+    found.retain(|path| age(path).is_some_and(|age| age > UNCHANGED));
+    found
+}
+
+/// Refreshes the node's list of leftover files, and deletes the snapshots of its pool that a crash has interrupted. This may wait for a disk.
+pub(super) fn measure(node: &Node) {
+    let (config, listed) = (node.config.snapshot(), node.services().files.leftovers());
+    for path in abandoned_snapshots(&config) {
+        // A file that is listed has been examined before, which may have read all of it.
+        if !listed.iter().any(|(known, _)| *known == path)
+            && !node.is_damaged()
+            && disposal::delete(&path, Kind::InterruptedSnapshot(&node.keyspace)).unwrap_or(false)
+        {
             tracing::info!(
                 "Deleted {}, a snapshot that was interrupted",
                 path.display()
             );
         }
-    }
-}
-
-/// Refreshes the node's list of leftover files. This may wait for a disk.
-pub(super) fn measure(node: &Node) {
-    let config = node.config.snapshot();
-    // Do not delete interrupted snapshots if the pool is new and the append-only file is off. The old pool may have been lost, and then
-    // even a partial snapshot may have keys that no other file has.
-    if !node.opened.0.created || node.append_log.figures().mode == Mode::On {
-        remove_interrupted_snapshots(&config);
     }
     let found = find(&config, pool_home(node).as_deref());
     node.services().files.set_leftovers(found);
@@ -113,8 +109,8 @@ pub(super) fn measure(node: &Node) {
 /// Returns the advice for the operator about a snapshot file that was not loaded, and was renamed to `kept`.
 pub(crate) fn unused_snapshot_advice(config: &Config, kept: &Path) -> String {
     format!(
-        "{} was not loaded, as the server has data in append-only files. To have it in place of those data, stop the server, move {} \
-         away, and rename the snapshot to {}. Otherwise delete it.",
+        "{} was not loaded, as the server has other data. To have it in place of those data, stop the server, move {} away if it \
+         exists, and rename the snapshot to {}. Otherwise delete it.",
         kept.display(),
         config.persistence.appenddirname,
         config.persistence.dbfilename

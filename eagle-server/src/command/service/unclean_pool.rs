@@ -1,67 +1,21 @@
-//! Manages the *unclean pool*: the pool file that a power cut has left behind, renamed to `<pool>.unclean-N`. It is as large as the data,
-//! so only one such file is kept, and even that one is deleted when its disk runs short of space.
+//! Deletes *unclean pools*: the pool files that power cuts have left behind, renamed to `<pool>.unclean-N`. Each is as large as the data.
 //!
-//! If the server found no files to load at its start, the unclean pool may be the only copy of the data. The server then makes the file
-//! read-only, as a mark for later starts. A read-only unclean pool is never deleted to free space.
+//! Only the pools that the present one has [superseded](eagle_base::whole_file::superseded) are candidates. The latest of them stays until
+//! its disk runs short of space.
 
 use super::leftovers::{self, stored_bytes};
 use crate::node::Node;
-use eagle_base::config::{Config, EvictionPolicy};
+use eagle_base::whole_file::superseded::{Superseded, SupersededPool};
 use eagle_core::text::human_bytes::human_bytes;
-use std::fs;
-use std::path::{Path, PathBuf};
+use eagle_persist::disposal::{self, Kind};
+use std::path::Path;
 use std::sync::atomic::Ordering::Acquire;
-use std::time::SystemTime;
 
 /// The disk space that any server needs for a new pool, with its replication backlog and its reserve.
 pub(crate) const SPARE_BYTES: u64 = 32 << 20;
 
 /// The server tries to keep a tenth of the disk free, but at most this many bytes. With less free space, the health report warns.
 const MARGIN_BYTES_MAX: u64 = 1 << 30;
-
-fn all(home: &Path) -> Vec<PathBuf> {
-    leftovers::beside(home, &["unclean"])
-}
-
-fn is_only_copy(pool: &Path) -> bool {
-    (pool.metadata()).is_ok_and(|file| file.permissions().readonly())
-}
-
-fn used_at(pool: &Path) -> Option<SystemTime> {
-    pool.metadata().ok()?.modified().ok()
-}
-
-/// Whether the server may evict any key. If so, its data can be fetched again from elsewhere.
-pub(crate) fn is_cache(config: &Config) -> bool {
-    let policy = config.memory.maxmemory_policy;
-    config.memory.maxmemory != 0 && policy != EvictionPolicy::NoEviction && !policy.is_volatile()
-}
-
-/// Marks the newest pool that a power cut has left next to `home` (an *unclean pool*) as the only copy of its data, by making the file
-/// read-only.
-pub(crate) fn protect(home: &Path) {
-    let last = all(home).into_iter().max_by_key(|pool| used_at(pool));
-    let Some(pool) = last.filter(|pool| !is_only_copy(pool)) else {
-        return;
-    };
-    let marked = pool.metadata().and_then(|file| {
-        let mut permissions = file.permissions();
-        permissions.set_readonly(true);
-        fs::set_permissions(&pool, permissions)
-    });
-    let name = pool.display();
-    match marked {
-        Ok(()) => tracing::warn!("No file has the data of {name}, so it stays until you delete it"),
-        Err(error) => tracing::warn!("Can't make {name} read-only: {error}"),
-    }
-}
-
-/// Returns the disk space of the largest pool that a power cut has left behind and that may be deleted. Returns `None` if there is no such
-/// pool.
-pub(crate) fn deletable_bytes(home: &Path) -> Option<u64> {
-    let pools = all(home).into_iter().filter(|pool| !is_only_copy(pool));
-    pools.map(|pool| stored_bytes(&pool)).max()
-}
 
 /// Returns true if the disk of `home` has less free space than `bytes` plus the margin that the server keeps free.
 pub(crate) fn lacks_room(home: &Path, bytes: u64) -> bool {
@@ -72,59 +26,75 @@ pub(crate) fn lacks_room(home: &Path, bytes: u64) -> bool {
     })
 }
 
-/// Deletes the pools that power cuts have left behind, except those that are marked as the only copy of their data. Returns true if it has
-/// deleted any.
-pub(crate) fn delete_for_room(home: &Path) -> bool {
-    let pools = all(home).into_iter().filter(|pool| !is_only_copy(pool));
-    let deleted = pools.filter(|pool| delete(pool, "its disk is short of room"));
-    deleted.count() > 0
+/// Deletes these pools, because their disk space is needed. Returns true if it has deleted any.
+pub(crate) fn delete_for_room(pools: &[SupersededPool]) -> bool {
+    pools.iter().filter(|pool| delete(pool, true)).count() > 0
 }
 
-fn delete(pool: &Path, reason: &str) -> bool {
-    let (name, size) = (pool.display(), human_bytes(stored_bytes(pool)));
-    let deleted = fs::remove_file(pool);
+fn delete(pool: &SupersededPool, needs_room: bool) -> bool {
+    let (name, size) = (pool.path.display(), human_bytes(stored_bytes(&pool.path)));
+    let reason = match needs_room {
+        true => "its disk is short of room",
+        false => "a later pool has taken its place",
+    };
+    let deleted = disposal::delete(&pool.path, Kind::UncleanPool { pool, needs_room });
     match &deleted {
-        Ok(()) => tracing::warn!("Deleted {name} ({size}), as {reason}"),
+        Ok(true) => tracing::warn!("Deleted {name} ({size}), as {reason}"),
+        Ok(false) => {}
         Err(error) => tracing::warn!("Can't delete {name}: {error}"),
     }
-    deleted.is_ok()
+    deleted.unwrap_or(false)
 }
 
-/// Deletes all but one of the pools that power cuts have left behind. Call this once the data is loaded. It keeps the largest pool that is
-/// marked as the only copy of its data. If none is marked, it keeps the newest.
-pub(super) fn keep_one(node: &Node) {
+/// Deletes all superseded pools but the latest, and records the remaining ones for later starts. Call this once the data are loaded.
+pub(crate) fn keep_one(node: &Node, mut pools: Vec<SupersededPool>) {
     let Some(home) = leftovers::pool_home(node) else {
         return;
     };
-    let mut pools = all(&home);
-    let rank = |pool: &PathBuf| {
-        (
-            is_only_copy(pool).then(|| stored_bytes(pool)),
-            used_at(pool),
-        )
-    };
-    pools.sort_by_cached_key(rank);
-    let kept = pools.pop();
-    for pool in pools {
-        delete(&pool, "only one unclean pool is kept");
+    for pool in pools.iter().rev().skip(1) {
+        delete(pool, false);
     }
-    *node.services().files.deletable_pool() = kept.filter(|pool| !is_only_copy(pool));
+    for marker in disposal::numbered(&home, "unclean") {
+        if node
+            .opened
+            .0
+            .quarantined
+            .as_ref()
+            .is_some_and(|it| it.file_name() != marker.file_name())
+        {
+            // A marker that stays does no harm: it has a few bytes.
+            let _ = disposal::delete(&marker, Kind::LostMarker);
+        }
+    }
+    pools.retain(SupersededPool::is_there);
+    record(node, &home, &pools);
+    *node.services().files.superseded_pools() = pools;
 }
 
-/// Deletes the pool that a power cut has left behind if its disk space is needed for writes, or for the next snapshot or rewrite. Returns
-/// quickly if there is no such pool.
+fn record(node: &Node, home: &Path, pools: &[SupersededPool]) {
+    let (heir, pools) = (node.keyspace.pool_id(), pools.to_vec());
+    if let Err(error) = (Superseded { heir, pools }).write(home) {
+        tracing::warn!(
+            "Can't record which old pools may be deleted, so they will stay after a restart: {error}"
+        );
+    }
+}
+
+/// Deletes the superseded pools if their disk space is needed for writes, or for the next snapshot or rewrite. Returns quickly if there is
+/// no such pool.
 pub(in crate::command) fn give_way(node: &Node) {
-    let mut deletable = node.services().files.deletable_pool();
-    let Some(pool) = deletable.as_ref().filter(|_| node.is_serving.load(Acquire)) else {
+    let mut pools = node.services().files.superseded_pools();
+    let is_sound = || node.is_serving.load(Acquire) && !node.is_damaged();
+    let Some(pool) = pools.first().filter(|_| is_sound()) else {
         return;
     };
     let persistence = &node.config.load().persistence;
     let has_files = persistence.appendonly || !persistence.save.is_empty();
-    if lacks_room(pool, node.plain_bytes() * u64::from(has_files)) {
-        if pool.exists() {
-            delete(pool, "its disk is short of room");
+    if lacks_room(&pool.path, node.plain_bytes() * u64::from(has_files)) {
+        delete_for_room(&std::mem::take(&mut *pools));
+        if let Some(home) = leftovers::pool_home(node) {
+            record(node, &home, &[]);
         }
-        *deletable = None;
         node.keyspace.survey();
     }
 }

@@ -1,15 +1,18 @@
 //! Cached facts about the files in the node's directory, so that requests need not wait for the disk.
 
+use eagle_base::whole_file::superseded::SupersededPool;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 #[derive(Default)]
 pub(crate) struct Files {
     snapshot: Mutex<Option<(u64, u64)>>,
     kept_copies: Mutex<BTreeSet<PathBuf>>,
     leftovers: Mutex<Vec<(PathBuf, u64)>>,
-    deletable_pool: Mutex<Option<PathBuf>>,
+    superseded_pools: Mutex<Vec<SupersededPool>>,
+    kept_version: OnceLock<u16>,
 }
 
 impl Files {
@@ -48,8 +51,17 @@ impl Files {
         *self.leftovers.lock() = leftovers;
     }
 
-    /// Locks and returns the path of the pool file that a power cut has left behind, if the node may delete that file to free disk space.
-    pub fn deletable_pool(&self) -> MutexGuard<'_, Option<PathBuf>> {
-        self.deletable_pool.lock()
+    /// Locks and returns the pools that power cuts have left behind, and that the node may delete to free disk space.
+    pub fn superseded_pools(&self) -> MutexGuard<'_, Vec<SupersededPool>> {
+        self.superseded_pools.lock()
+    }
+
+    /// Returns the RDB version that the node writes into files in place of its dialect's, if there is one.
+    pub fn kept_version(&self) -> Option<u16> {
+        self.kept_version.get().copied()
+    }
+
+    pub fn keep_version(&self, version: u16) {
+        self.kept_version.get_or_init(|| version);
     }
 }

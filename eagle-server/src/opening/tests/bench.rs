@@ -26,7 +26,7 @@ pub fn start(dir: &Path, pool: Option<&Path>, fsync: Fsync) -> Result<Arc<Node>,
     config.persistence.appendfsync = fsync;
     config.persistence.save.clear();
     let config = Live::new(config);
-    let opened = opening::open(&config.settings(), None)?;
+    let opened = opening::open(&config, None)?;
     let node = Arc::new(Node::new(
         config,
         None,

@@ -3,6 +3,7 @@
 use super::Config;
 use super::topic::{POOL_NAME, pool_beside};
 use crate::cgroup;
+use crate::whole_file::superseded::Superseded;
 use parking_lot::Mutex;
 use rustix::fs::{Access, access, statvfs};
 use std::collections::BTreeMap;
@@ -81,8 +82,8 @@ fn memory_bytes() -> u64 {
     cgroup::limit_bytes().map_or(machine, |limit| limit.min(machine))
 }
 
-/// Returns the free bytes of the pool's disk, plus the bytes that the pool already occupies. Returns `None` if the place is not writable,
-/// or if the file system does not report its size.
+/// Returns the free bytes of the pool's disk, plus the bytes of the pool and of the old pools that give way to it. Returns `None` if the
+/// place is not writable, or if the file system does not report its size.
 fn room_for(pool: &Path) -> Option<u64> {
     const BLOCK_BYTES: u64 = 512;
     let (place, own_bytes) = match pool.metadata() {
@@ -92,5 +93,7 @@ fn room_for(pool: &Path) -> Option<u64> {
     access(place, Access::WRITE_OK).ok()?;
     let disk = statvfs(place).ok().filter(|disk| disk.f_blocks != 0)?;
     let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
-    Some(free_bytes.saturating_add(own_bytes))
+    let home = pool.canonicalize().unwrap_or_else(|_| pool.to_owned());
+    let old_bytes: u64 = Superseded::read(&home).sizes().sum();
+    Some(free_bytes.saturating_add(own_bytes + old_bytes))
 }

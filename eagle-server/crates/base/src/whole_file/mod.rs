@@ -21,6 +21,7 @@ mod faults;
 #[cfg(any(test, feature = "testing"))]
 pub mod power_cut;
 pub mod record;
+pub mod superseded;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 

@@ -6,20 +6,20 @@
 
 use super::content::Checksum;
 use super::growing::GrowingFile;
-use super::manifest::{AofPlace, BaseForm, Manifest};
-use super::read::HEAD_BYTES_MAX;
+use super::manifest::{AofPlace, BaseForm, Manifest, Part};
 use super::requests;
-use super::sum::{MARK, SECTOR_BYTES, Sum};
+use super::sum::Sum;
 use super::verify::Expected;
 use super::watch::Watch;
 use super::written::{ASIDE_BYTES_MAX, Ledger, Resume, StreamEnd, written_from};
+use crate::disposal::{self, Kind};
 use crate::snapshot::Cut;
 use eagle_base::propagation::label;
 use eagle_base::whole_file::{Draft, disk, sync_folder};
 use eagle_core::store::Keyspace;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -220,6 +220,12 @@ impl Files {
                 aside.display()
             );
             unusable.is_kept = true;
+            // The kept files may be hard links, which the next copy into the folder would overwrite. The rewrite unlinks only its own names.
+            let is_foreign = |part: &&Part| !self.manifest.live().any(|own| own.name == part.name);
+            for part in found.iter().flat_map(Manifest::live).filter(is_foreign) {
+                let kept = aside.join(&part.name);
+                disposal::delete(&self.place.path_of(&part.name), Kind::Duplicate(&kept))?;
+            }
         }
         Ok(())
     }
@@ -554,44 +560,49 @@ pub(super) fn leave_base(
     Ok(())
 }
 
-/// Returns true if the incremental file at `path` is longer than the initial SELECT that [`create`] writes.
-fn has_writes(path: &Path) -> io::Result<bool> {
-    let mut start = Vec::new();
-    File::open(path)?
-        .take(SECTOR_BYTES)
-        .read_to_end(&mut start)?;
-    let line_end = memchr::memchr(b'\n', &start).filter(|_| start.starts_with(MARK));
-    Ok((start.len() - line_end.map_or(0, |end| end + 1)) as u64 > HEAD_BYTES_MAX)
-}
-
-/// Removes the unfinished files of a killed process: temporary files, and files that had not entered the manifest yet.
-pub(super) fn remove_leftovers(place: &AofPlace) -> io::Result<()> {
-    let manifest = read(place)?;
-    let coming = [BaseForm::Rdb, BaseForm::Requests].map(|form| {
-        let mut next = manifest.clone();
-        let base = next.next_base(place, form).name.clone();
-        [base, next.next_increment(place).name.clone()]
-    });
-    let drafts = place.drafts()?;
-    let is_left = |name: &OsStr| {
-        let is_draft = name.as_encoded_bytes().starts_with(drafts.as_bytes());
-        is_draft || coming.iter().flatten().any(|coming| coming == name)
+/// Clears the names that the server will need: those of temporary files, and of files that are not in the manifest yet. A killed process
+/// may have left such files. Any that may have data of its own is kept under another name.
+///
+/// `in_use` is the manifest, if the server is appending to the files. It has cleared the temporary ones before that.
+pub(super) fn remove_leftovers(
+    keyspace: &Keyspace,
+    place: &AofPlace,
+    in_use: Option<&Manifest>,
+) -> io::Result<()> {
+    let manifest = in_use.cloned().map_or_else(|| read(place), Ok)?;
+    let is_alone = place.drafts()? == "temp-";
+    let kind_of = |name: &str| {
+        let number = |text: &str| text.parse::<u64>().ok();
+        let own_draft = name.strip_prefix(&format!("temp-{}.", place.name));
+        let pid = name.strip_prefix("temp-rewriteaof-bg-");
+        let pid = pid.and_then(|rest| number(rest.strip_suffix(".aof")?));
+        if matches!(own_draft, Some("incr" | "manifest")) || is_alone && pid.is_some() {
+            return in_use.is_none().then_some(Kind::Draft);
+        }
+        let (seq, ending) = name
+            .strip_prefix(&format!("{}.", place.name))?
+            .split_once('.')?;
+        let (kind, last) = match ending {
+            "base.rdb" | "base.aof" => (Kind::UnlistedBase(keyspace), manifest.base.as_ref()),
+            "incr.aof" => (Kind::UnlistedIncrement, manifest.increments.last()),
+            _ => return None,
+        };
+        let is_listed = (manifest.live().chain(&manifest.history)).any(|part| part.name == name);
+        (!is_listed && number(seq)? > last.map_or(0, |part| part.seq)).then_some(kind)
     };
     let mut has_removed = false;
     for entry in fs::read_dir(place.folder())? {
         let entry = entry?;
-        if is_left(&entry.file_name()) {
-            // Keep a copy of this file if it contains writes. The server writes only to files that the manifest lists, so the manifest must
-            // have lost the line for this file.
-            if entry.file_name() == coming[0][1] && has_writes(&entry.path())? {
-                let copy = super::tail::keep(&entry.path(), 0)?;
-                tracing::warn!(
-                    "An append-only file is not in the manifest, and was not loaded. It is kept as {}",
-                    copy.display()
-                );
-            }
-            disk::remove(&entry.path())?;
+        let Some(kind) = entry.file_name().to_str().and_then(kind_of) else {
+            continue;
+        };
+        if disposal::delete(&entry.path(), kind)? {
             has_removed = true;
+        } else {
+            tracing::warn!(
+                "An append-only file is not in the manifest, and was not loaded. It is kept as {}",
+                disposal::set_aside(&entry.path(), "behind", 0)?.display()
+            );
         }
     }
     if has_removed {

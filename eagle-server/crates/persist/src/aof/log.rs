@@ -348,7 +348,7 @@ impl AppendLog {
         from: &Resume,
         keeps_history: bool,
     ) -> io::Result<bool> {
-        super::files::remove_leftovers(place)?;
+        super::files::remove_leftovers(&self.keyspace, place, None)?;
         let mut files = Files::go_on(&self.keyspace, place, from)?;
         if !keeps_history {
             files.delete_history();

@@ -10,6 +10,7 @@
 //! replace the old value.
 
 use super::left_at::LeftAtLine;
+use crate::disposal::{self, Kind};
 use eagle_base::config::Config;
 use eagle_base::whole_file::{Draft, disk, sync_folder};
 use eagle_core::text::plain::plain;
@@ -386,16 +387,17 @@ impl Manifest {
 
     /// Deletes the history files and removes them from the list. Write the manifest afterwards.
     pub fn delete_history(&mut self, place: &AofPlace) {
-        for part in self.history.drain(..) {
+        for part in &self.history {
             let path = place.path_of(&part.name);
             tracing::info!("Removing the history file {}", part.name.display());
-            match disk::remove(&path) {
+            match disposal::delete(&path, Kind::History(place, self)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
                     tracing::warn!("Can't remove {}: {error}", path.display());
                 }
                 _ => {}
             }
         }
+        self.history.clear();
     }
 
     /// The manifest for a folder into which the single file of an older version will be moved.

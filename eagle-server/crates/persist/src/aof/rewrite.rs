@@ -15,6 +15,7 @@ use super::log::{AppendLog, Mode, Rewrite};
 use super::manifest::{AofPlace, BaseForm};
 use super::writer::SYNC_FAILED;
 use crate::encoder::Spelling;
+use crate::lineage;
 use crate::snapshot::{self, Form, Progress};
 use eagle_base::whole_file::Draft;
 use eagle_core::store::Snapshot;
@@ -185,13 +186,16 @@ impl RewriteGuard {
         let mut held = log.files.lock();
         held.iter_mut().try_for_each(Files::prepare_rewrite)?;
         let present = held.as_ref().map(Files::present);
+        if let Some((place, manifest)) = present.as_ref().filter(|_| mode == Mode::On) {
+            remove_leftovers(&log.keyspace, place, Some(manifest))?;
+        }
         drop(held);
         let (place, mut next) = match present {
             // The files stay in their folder, even if `dir` has changed.
             Some(present) if mode == Mode::On => present,
             _ => {
                 job.place.create_folder()?;
-                remove_leftovers(&job.place)?;
+                remove_leftovers(&log.keyspace, &job.place, None)?;
                 (job.place.clone(), read(&job.place)?)
             }
         };
@@ -203,6 +207,7 @@ impl RewriteGuard {
         let base = place.path_of(&next.next_base(place, form).name.clone());
         let name = temporary_base();
         let draft = Draft::create(place.path_of(&name), &base, 0o644)?;
+        let mark = (lineage::FILE_NOTE, lineage::file_mark(draft.file(), &base)?);
         let has_offset = mode != Mode::Off && log.state.lock().keeps_offsets;
         let at_cut = |snapshot: &Snapshot<'_>| {
             if mode == Mode::First {
@@ -210,7 +215,11 @@ impl RewriteGuard {
             }
             log.wake_writer();
             let offset = (super::offset::NOTE, snapshot.ring_head().to_string());
-            Ok(Vec::from_iter(has_offset.then_some(offset)))
+            Ok(has_offset
+                .then_some(offset)
+                .into_iter()
+                .chain([mark])
+                .collect())
         };
         let (keyspace, progress) = (&log.keyspace, &self.progress);
         let draft = snapshot::fill(

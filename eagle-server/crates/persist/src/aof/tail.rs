@@ -41,7 +41,7 @@ fn is_empty(rest: &mut impl BufRead) -> io::Result<bool> {
 
 /// Durably copies the bytes from offset `whole` on to `<file>.behind-<whole>`. If that file exists with other content,
 /// from an earlier truncation at the same offset, a number is appended to the name.
-pub(super) fn keep(path: &Path, whole: u64) -> io::Result<PathBuf> {
+fn keep(path: &Path, whole: u64) -> io::Result<PathBuf> {
     let mut options = OpenOptions::new();
     options.write(true).create_new(true);
     for number in 1_u32.. {
@@ -81,7 +81,7 @@ fn fill(copy: &File, from: &mut impl Read) -> io::Result<()> {
     disk::sync_all(copy)
 }
 
-fn is_same(mut one: impl BufRead, mut other: impl BufRead) -> io::Result<bool> {
+pub(crate) fn is_same(mut one: impl BufRead, mut other: impl BufRead) -> io::Result<bool> {
     loop {
         let (left, right) = (one.fill_buf()?, other.fill_buf()?);
         let len = left.len().min(right.len());

@@ -2,11 +2,12 @@
 
 use super::content::Checksum;
 use super::manifest::{AofPlace, Manifest};
-use super::read::{Fault, Requests};
+use super::read::{Fault, HEAD_BYTES_MAX, Requests};
+use super::sum::{MARK, SECTOR_BYTES};
 use crate::load::has_only_notes;
 use crate::trailer::{self, Trailer};
 use std::fs::File;
-use std::io;
+use std::io::{self, Read};
 use std::path::Path;
 
 /// Returns true if the server could load the files without finding damage. The last file may have an incomplete end, as after a power cut.
@@ -53,6 +54,16 @@ pub fn are_blank(place: &AofPlace, manifest: &Manifest) -> io::Result<bool> {
     Ok(true)
 }
 
+/// Returns true if the incremental file at `path` is longer than the SELECT with which each such file begins.
+pub(crate) fn has_writes(path: &Path) -> io::Result<bool> {
+    let mut start = Vec::new();
+    File::open(path)?
+        .take(SECTOR_BYTES)
+        .read_to_end(&mut start)?;
+    let line_end = memchr::memchr(b'\n', &start).filter(|_| start.starts_with(MARK));
+    Ok((start.len() - line_end.map_or(0, |end| end + 1)) as u64 > HEAD_BYTES_MAX)
+}
+
 fn is_snapshot(path: &Path) -> bool {
     path.extension().is_some_and(|ending| ending == "rdb")
 }
@@ -87,14 +98,17 @@ impl Expected {
     /// Reads the files, and returns true if they differ from the expected content. A missing file is not a difference, because a rewrite
     /// may have replaced it.
     pub fn differs(&self) -> bool {
-        let is_same =
-            || {
-                let (place, manifest) = (&self.place, &self.manifest);
-                let base = manifest.base.as_ref().map(|base| place.path_of(&base.name));
-                let found = Checksum::read(place, manifest, self.last_bytes)?;
-                Ok(self.checksum == Some(found)
-                    && base.map_or(Ok(true), |it| is_intact(&it, false))?)
-            };
+        // With `rdbchecksum no`, only the length and the last bytes of a base can be compared, which the caller has done.
+        let is_unchanged = |base: &Path| match is_snapshot(base) {
+            true => Ok(trailer::check(&File::open(base)?, || Ok(()))? != Trailer::Differs),
+            false => is_intact(base, false),
+        };
+        let is_same = || {
+            let (place, manifest) = (&self.place, &self.manifest);
+            let base = manifest.base.as_ref().map(|base| place.path_of(&base.name));
+            let found = Checksum::read(place, manifest, self.last_bytes)?;
+            Ok(self.checksum == Some(found) && base.as_deref().map_or(Ok(true), is_unchanged)?)
+        };
         is_same().map_or_else(
             |error: io::Error| error.kind() != io::ErrorKind::NotFound,
             |is_same| !is_same,

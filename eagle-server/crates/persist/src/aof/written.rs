@@ -57,8 +57,22 @@ struct Written {
 
 impl Written {
     fn of(keyspace: &Keyspace) -> Option<Written> {
-        let [files, other, bytes, end, position, history] = keyspace.note()?;
-        Some(Written {
+        keyspace.note().map(Written::from_words)
+    }
+
+    /// Reads the note from the file of a pool that cannot be opened. See "The owner's note" in FORMAT.md. The checksum of its line is not
+    /// tested, because a torn line matches no files.
+    fn in_file(pool: &File) -> io::Result<Written> {
+        const LINES_AT: u64 = 8192 + 320;
+        let mut lines = [[[0; 8]; 8]; 2];
+        pool.read_exact_at(lines.as_flattened_mut().as_flattened_mut(), LINES_AT)?;
+        let [one, other] = lines.map(|line| line.map(u64::from_le_bytes));
+        let [_, words @ .., _] = one.max(other);
+        Ok(Written::from_words(words))
+    }
+
+    fn from_words([files, other, bytes, end, position, history]: [u64; 6]) -> Written {
+        Written {
             files,
             other: if other & 1 == 1 { other } else { 0 },
             checksum: Checksum::from_word(other),
@@ -67,7 +81,7 @@ impl Written {
             end,
             position,
             history,
-        })
+        }
     }
 
     fn note(&self, keyspace: &Keyspace) {
@@ -182,6 +196,19 @@ pub fn standing(
     } else {
         Standing::Foreign
     })
+}
+
+/// Whether the pool in the file `pool` was writing to these files when its server ended, and they have all that it had written to them. The
+/// pool need not be trustworthy.
+pub fn were_written_by(pool: &File, place: &AofPlace, manifest: &Manifest) -> io::Result<bool> {
+    let (written, identity) = (Written::in_file(pool)?, identity(place, manifest)?);
+    let is_stream = ![0, history_of("")].contains(&written.history) && !manifest.is_left(place);
+    let Some(last) = manifest.live().next_back().filter(|_| is_stream) else {
+        return Ok(false);
+    };
+    let file = File::open(place.path_of(&last.name))?;
+    let has_end = || End::read(&file, written.bytes).is_ok_and(|end| end.hash() == written.end);
+    Ok(identity == written.other || identity == written.files && has_end())
 }
 
 /// Returns true if the append-only files have the names and lengths that the pool has recorded, but the last file ends with different

@@ -5,7 +5,6 @@ use crate::command::service::replication::{ancestry, kept_copy};
 use crate::command::service::{foreign_keys, leftovers, pool_file, unclean_pool};
 use crate::node::Node;
 use eagle_base::clock::steady_ms;
-use eagle_base::clock::unix_ms;
 use eagle_base::progress;
 use eagle_cluster::lossless::Rules;
 use eagle_metrics::health::{DiskSpace, Measured, Reason};
@@ -34,12 +33,7 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
     let mut is_logged = [false; LOGGED.len()];
     let mut cpu = cpu::Sample::take();
     let mut users = super::setup::Users::default();
-    let mut has_pruned = false;
     while progress::goes_on(stop) {
-        if !has_pruned && !node.is_replacing_pool() {
-            unclean_pool::keep_one(node);
-            has_pruned = true;
-        }
         unclean_pool::give_way(node);
         let due_in = PERIOD.saturating_sub(measured_at.elapsed());
         std::thread::park_timeout(node.pause_for(STEP, false).min(due_in));
@@ -63,7 +57,7 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
             node.services()
                 .measured
                 .descriptor_shortage()
-                .note(unix_ms());
+                .note(steady_ms());
         }
         if let Some(cluster) = &node.cluster {
             super::failover::measure(node, cluster, &mut users);

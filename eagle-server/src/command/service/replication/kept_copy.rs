@@ -12,6 +12,7 @@ use crate::repl::ancestry::Ancestry;
 use eagle_base::position::{Order, Position};
 use eagle_base::whole_file::{Draft, sync_folder};
 use eagle_cluster::SlotSet;
+use eagle_persist::disposal::{self, Kind};
 use eagle_persist::snapshot::{self, Form, Parts};
 use std::io::{self, BufWriter};
 use std::path::{Path, PathBuf};
@@ -41,7 +42,7 @@ pub(in crate::command) struct NotKept {
 
 /// Finds the snapshot files in which this node has saved replaced data, and lists them for the health report. Deletes an incomplete one.
 pub(crate) fn find(node: &Node) {
-    let _ = std::fs::remove_file(beside_snapshot(node, TEMPORARY));
+    let _ = disposal::delete(&beside_snapshot(node, TEMPORARY), Kind::Draft);
     let prefix = beside_snapshot(node, KEPT);
     let entries = prefix.parent().and_then(|folder| folder.read_dir().ok());
     let paths = entries.into_iter().flatten().flatten().map(|it| it.path());
