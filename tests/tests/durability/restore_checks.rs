@@ -298,3 +298,17 @@ fn a_flipped_byte_is_called_damage() {
         );
     }
 }
+
+#[test]
+fn a_mistyped_url_is_not_taken_for_a_folder() {
+    let server = Launch::eagledb().start();
+    let port = server.port().to_string();
+    for url in ["s3:/bucket/x", "S3:bucket", "s3//bucket/x", "gs:/bucket/x"] {
+        for command in [&["backup"][..], &["restore"], &["archive", "run"]] {
+            let line = [command, &[url, "-p", &port]].concat();
+            let said = eagledb_tests::server::run_to_exit(server.dir(), &line).failure();
+            assert!(said.contains("s3://BUCKET/PREFIX"), "{said}");
+        }
+        assert!(!server.dir().join(url).exists());
+    }
+}

@@ -302,3 +302,19 @@ fn a_standby_goes_on_after_unseen_restarts_of_its_source_unless_that_has_other_d
     follower.wait_said("has STOPPED");
     assert!(has(&second, "precious"));
 }
+
+#[test]
+fn a_promotion_without_its_archive_says_that_the_old_site_takes_writes() {
+    let (old, second, folder) = (
+        Launch::eagledb().start(),
+        standby().start(),
+        TempDir::new().unwrap(),
+    );
+    let missing = folder.path().join("missing");
+    let said = promote(&second, text(&missing), &["--from", &old.address()]).failure();
+    assert!(
+        said.contains("STILL TAKES WRITES") && said.contains("standby-mode yes"),
+        "{said}"
+    );
+    must_run(&mut old.client(), "SET key 1");
+}

@@ -306,6 +306,29 @@ pub fn slot_ranges(slots: &SlotSet) -> String {
     slots.ranges().map(range).collect::<Vec<_>>().join(",")
 }
 
+/// Reads what [`slot_ranges`] writes.
+pub fn parse_slots(ranges: &str) -> Result<SlotSet, String> {
+    let mut slots = SlotSet::new();
+    for range in ranges.split(',') {
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        match (first.parse(), last.parse()) {
+            (Ok(first), Ok(last)) if first <= last && last < eagle_cluster::SLOT_COUNT => {
+                slots.insert_range(first, last)
+            }
+            _ => return Err("expected slots from 0 to 16383, as in 0-5460,9000".to_owned()),
+        }
+    }
+    Ok(slots)
+}
+
+/// The slots that are in both sets.
+pub fn common_slots(one: &SlotSet, other: &SlotSet) -> SlotSet {
+    let (mut common, mut rest) = (one.clone(), one.clone());
+    rest.subtract(other);
+    common.subtract(&rest);
+    common
+}
+
 /// `101 slots (0-99,200)`. A long list is cut.
 pub fn slots_named(slots: &SlotSet) -> String {
     const LIST_BYTES_MAX: usize = 60;

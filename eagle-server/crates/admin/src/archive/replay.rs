@@ -12,6 +12,7 @@ use super::scratch::Scratch;
 use super::times::{LATEST, shown};
 use super::touched::Touched;
 use crate::backup::{Origin, Stored, StoredFile};
+use crate::layout::common_slots;
 use crate::outcome::{Failure, warn};
 use crate::parallel::in_parallel;
 use crate::snapshot::{self, Tally, Wanted};
@@ -48,12 +49,12 @@ pub enum Writes {
 
 /// If an object turns out to be lost, the instant is planned again without it.
 ///
-/// `pattern` chooses among the keys. The files lie under `work_dir`, or else under TMPDIR or /var/tmp: /tmp may be in memory.
+/// Only the tracks that have `wanted` slots are read. The files lie under `work_dir`, or else under TMPDIR or /var/tmp: /tmp may be in memory.
 pub fn replay(
     log: &mut Log,
     point: Point,
     writes: Writes,
-    pattern: Option<&[u8]>,
+    wanted: Wanted<'_>,
     classify: Classify,
     work_dir: Option<&Path>,
 ) -> Result<Replayed, Failure> {
@@ -67,13 +68,19 @@ pub fn replay(
                 Writes::All => Cow::Borrowed(timeline),
                 Writes::Surviving => timeline.surviving(),
             });
-        let Some(plan) = timeline.as_ref().and_then(|it| it.plan(point.instant_ms)) else {
+        let Some(mut plan) = timeline.as_ref().and_then(|it| it.plan(point.instant_ms)) else {
             return Err(unrestorable(log, point, lost));
         };
         if let Some(failure) = lost {
             warn(&format!("{failure}. An older snapshot is used instead."));
         }
-        match replay_plan(log, &plan, pattern, classify, work_dir) {
+        plan.shares.retain_mut(|share| {
+            let had_slots = !share.slots.is_empty() || !share.importing.is_empty();
+            share.slots = common_slots(&share.slots, wanted.slots);
+            share.importing = common_slots(&share.importing, wanted.slots);
+            !had_slots || !share.slots.is_empty() || !share.importing.is_empty()
+        });
+        match replay_plan(log, &plan, wanted, classify, work_dir) {
             Err(failure) if log.state.losses.count() > state.losses.count() => lost = Some(failure),
             replayed => return replayed,
         }
@@ -109,10 +116,11 @@ fn unrestorable(log: &mut Log, point: Point, lost: Option<Failure>) -> Failure {
 fn replay_plan(
     log: &mut Log,
     plan: &Plan<'_>,
-    pattern: Option<&[u8]>,
+    wanted: Wanted<'_>,
     classify: Classify,
     work_dir: Option<&Path>,
 ) -> Result<Replayed, Failure> {
+    let pattern = wanted.pattern;
     let usual = std::env::var_os("TMPDIR").map_or(PathBuf::from("/var/tmp"), PathBuf::from);
     let parent = work_dir.unwrap_or(&usual);
     let folder = tempfile::Builder::new()
@@ -185,7 +193,7 @@ fn replay_plan(
     }
     Ok(Replayed {
         has_imports: !imports.is_empty(),
-        stored: Stored::of_instant(imports, files, pattern)?,
+        stored: Stored::of_instant(imports, files, wanted)?,
         places,
         folder,
     })

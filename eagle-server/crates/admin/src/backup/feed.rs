@@ -284,7 +284,7 @@ pub struct Feed<'t, 'a> {
 }
 
 impl<'t, 'a> Feed<'t, 'a> {
-    /// The targets together must own all slots.
+    /// The targets together must own all slots whose keys are sent.
     pub fn new(targets: &'t mut [Target<'a>], mode: Mode, now_ms: u64) -> Feed<'t, 'a> {
         let mut owners = vec![0; SLOT_COUNT.into()];
         for (index, target) in targets.iter().enumerate() {

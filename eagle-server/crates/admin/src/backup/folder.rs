@@ -105,6 +105,11 @@ pub fn file_name(shard: Option<usize>) -> String {
 }
 
 fn is_own_name(name: &str) -> bool {
-    let is_shard = name.starts_with("shard-") && name.ends_with(".rdb");
+    let is_shard = is_of_shard(name);
     is_shard || name == file_name(None) || name == manifest::NAME
+}
+
+/// Whether a backup of a cluster has files of such a name.
+pub fn is_of_shard(name: &str) -> bool {
+    name.starts_with("shard-") && name.ends_with(".rdb")
 }

@@ -10,6 +10,7 @@ use crate::cluster::carried;
 use crate::layout::Layout;
 use crate::outcome::{Failure, counted, fail, say, warn};
 use crate::peer::Peer;
+use crate::snapshot::Wanted;
 use clap::Args;
 use eagle_archive::catalogue::{Values, values_at};
 use eagle_archive::log::Log;
@@ -91,7 +92,7 @@ impl InstantOptions {
     pub fn replay(
         &self,
         location: &Path,
-        pattern: Option<&[u8]>,
+        wanted: Wanted<'_>,
         classify: Classify,
     ) -> Result<Option<(Replayed, Extras)>, Failure> {
         let Some(time_ms) = self.at else {
@@ -120,7 +121,7 @@ impl InstantOptions {
             &mut log,
             point,
             Writes::All,
-            pattern,
+            wanted,
             classify,
             self.work_dir.as_deref(),
         )?;

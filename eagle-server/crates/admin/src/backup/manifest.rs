@@ -11,8 +11,8 @@
 //!
 //! The first readers of this format stop at `files`, so they can restore a backup that has lines after it.
 
-use crate::layout::slot_ranges;
-use eagle_cluster::{SLOT_COUNT, SlotSet};
+use crate::layout::{parse_slots, slot_ranges};
+use eagle_cluster::SlotSet;
 use std::fmt;
 
 pub const NAME: &str = "backup.manifest";
@@ -103,15 +103,6 @@ impl ShardSnapshot {
         else {
             return None;
         };
-        let mut slots = SlotSet::new();
-        for range in ranges.split(',') {
-            let (first, last) = range.split_once('-').unwrap_or((range, range));
-            let (first, last) = (first.parse().ok()?, last.parse().ok()?);
-            if first > last || last >= SLOT_COUNT {
-                return None;
-            }
-            slots.insert_range(first, last);
-        }
         Some(ShardSnapshot {
             // Reject paths: the files of a backup must be in its directory.
             name: Some(name).filter(|name| !name.contains('/'))?.to_owned(),
@@ -119,7 +110,7 @@ impl ShardSnapshot {
             keys: keys.parse().ok()?,
             sha256: sha256.to_owned(),
             from: from.to_owned(),
-            slots,
+            slots: parse_slots(ranges).ok()?,
         })
     }
 }

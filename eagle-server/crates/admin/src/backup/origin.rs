@@ -33,7 +33,7 @@ impl Named {
         let store = open(&text)?;
         // A bucket has no folders, only names that begin alike.
         match text.rsplit_once('/') {
-            Some((parent, name)) if is_url(parent) && store.list("")?.is_empty() => {
+            Some((parent, name)) if parent.contains("://") && store.list("")?.is_empty() => {
                 Ok(Named::File(Origin::Object(open(parent)?, name.to_owned())))
             }
             _ => Ok(Named::Prefix(store)),

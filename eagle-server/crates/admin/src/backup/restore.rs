@@ -6,10 +6,11 @@ use super::stored::Stored;
 use super::{fit, indexes};
 use crate::access::{Access, LongHelp};
 use crate::archive::Classify;
-use crate::layout::Layout;
+use crate::layout::{Layout, common_slots, parse_slots, slots_named};
 use crate::outcome::{EXIT_CODES, Failure, counted, fail, say, warn};
 use crate::peer::{Peer, text_of};
 use crate::seed::Seed;
+use crate::snapshot::Wanted;
 use crate::waiting::{self, wait_for};
 use clap::Args;
 use eagle_cluster::{Namespace, SLOT_COUNT, SlotSet};
@@ -46,7 +47,13 @@ pub struct Restore {
     /// Restore only the keys that match this pattern of KEYS, and no functions or indexes.
     #[arg(long = "match", value_name = "PATTERN", conflicts_with = "replace")]
     pattern: Option<OsString>,
-    /// Accept a backup that lacks slots, because they had no owner when it was taken.
+    /// Restore only the keys of these slots, as in 0-5460,9000, and no functions or indexes. Other slots are not touched.
+    #[arg(long, value_name = "RANGES", value_parser = parse_slots, conflicts_with_all = ["replace", "shard"])]
+    slots: Option<SlotSet>,
+    /// Like --slots, for the slots that the shard of the node at --host and --port has now.
+    #[arg(long, conflicts_with = "replace")]
+    shard: bool,
+    /// Accept a backup that lacks slots, because they had no owner when it was taken. With --replace, accept the file of one shard.
     #[arg(long)]
     allow_gaps: bool,
     /// Restore even if the estimated size exceeds maxmemory or the pool.
@@ -77,6 +84,8 @@ struct Destination<'a> {
     targets: Vec<Target<'a>>,
     /// The user's namespace. Functions are shared with all other namespaces.
     namespace: Option<String>,
+    /// The slots that are restored. The targets own these, and no others.
+    slots: SlotSet,
 }
 
 impl Restore {
@@ -84,7 +93,10 @@ impl Restore {
         let (content, mut destination) = self
             .prepare(classify)
             .map_err(|failure| failure.and("Nothing was changed."))?;
-        let again = if self.merge { "--merge" } else { "--replace" };
+        let again = match self.merge || self.is_of_some_slots() || self.pattern.is_some() {
+            true => "--merge",
+            false => "--replace",
+        };
         let (sent, expired) = self.write(&content.stored, &content.libraries, &mut destination).map_err(|failure| {
             failure.and(format!(
                 "THE RESTORE IS NOT COMPLETE: a part of the backup may be there. Run it again with {again}."
@@ -104,6 +116,14 @@ impl Restore {
             "Restored {} into {place}{expired}.",
             counted(sent, "key")
         ));
+        if self.is_of_some_slots() {
+            say(&format!(
+                "That is ONLY A PART: the keys of {}. Other slots, functions and indexes are unchanged.",
+                slots_named(&destination.slots)
+            ));
+        } else if let Some(part) = &content.stored.part {
+            say(&format!("That is ONLY A PART of a backup: {part}."));
+        }
         let seed = self.seed.address();
         let restored = content.extras.restore(&seed, &self.access);
         restored.map_err(|failure| failure.and("The users and settings are NOT COMPLETE."))
@@ -112,17 +132,27 @@ impl Restore {
     fn prepare(&self, classify: Classify) -> Result<(Content, Destination<'_>), Failure> {
         // Check the servers before reading the backup, which takes long, and again afterwards, because they may have
         // changed.
-        if self.backup.exists() || eagle_archive::store::is_url(&self.backup.to_string_lossy()) {
-            self.destination()?;
-        }
-        let content = self.content(classify)?;
+        let is_there =
+            self.backup.exists() || eagle_archive::store::is_url(&self.backup.to_string_lossy());
+        let slots = match is_there || self.is_of_some_slots() {
+            true => self.destination()?.slots,
+            false => SlotSet::full(),
+        };
+        let content = self.content(&slots, classify)?;
         let mut destination = self.destination()?;
+        if destination.slots != slots {
+            return fail("the slots of the shard have changed meanwhile");
+        }
         self.check_fit(&content.stored, &content.libraries, &mut destination)?;
         waiting::go_on()?;
         Ok((content, destination))
     }
 
-    fn content(&self, classify: Classify) -> Result<Content, Failure> {
+    fn is_of_some_slots(&self) -> bool {
+        self.shard || self.slots.is_some()
+    }
+
+    fn content(&self, slots: &SlotSet, classify: Classify) -> Result<Content, Failure> {
         let name = self.backup.file_name().unwrap_or_default();
         if self.replace && name.to_string_lossy().contains(".kept-slots-") {
             return fail(
@@ -130,14 +160,28 @@ impl Restore {
             );
         }
         let pattern = self.pattern.as_ref().map(|pattern| pattern.as_bytes());
-        let (stored, extras, folder) = match self.instant.replay(&self.backup, pattern, classify)? {
-            Some((replayed, extras)) => (replayed.stored, extras, Some(replayed.folder)),
-            None => {
-                let stored = Stored::check(&self.backup, self.allow_gaps, pattern)?;
-                say(&stored.summary(&self.backup));
-                (stored, Extras::default(), None)
+        let wanted = Wanted { slots, pattern };
+        let (mut stored, extras, folder) =
+            match self.instant.replay(&self.backup, wanted, classify)? {
+                Some((replayed, extras)) => (replayed.stored, extras, Some(replayed.folder)),
+                None => {
+                    let stored = Stored::check(&self.backup, self.allow_gaps, wanted)?;
+                    say(&stored.summary(&self.backup));
+                    (stored, Extras::default(), None)
+                }
+            };
+        if stored.part.is_some() && self.replace && !self.allow_gaps {
+            return fail(
+                "--replace would delete the keys of all other slots too. Name the whole backup, or use --merge. --allow-gaps deletes them",
+            );
+        }
+        // All shards have the same functions and indexes, and those of the other shards may be newer.
+        if self.is_of_some_slots() {
+            for file in &mut stored.files {
+                file.contents.functions.clear();
+                file.contents.indexes = Default::default();
             }
-        };
+        }
         Ok(Content {
             libraries: libraries(&stored),
             stored,
@@ -210,9 +254,14 @@ impl Restore {
             }
             _ => None,
         };
-        let mut targets = match namespace.is_none() && seed.info()?.is_cluster() {
-            true => self.primaries(&Layout::of(&mut seed)?)?,
-            false => vec![Target::new(seed, SlotSet::full())?],
+        let layout = match namespace.is_none() && seed.info()?.is_cluster() {
+            true => Some(Layout::of(&mut seed)?),
+            false => None,
+        };
+        let slots = self.chosen_slots(layout.as_ref())?;
+        let mut targets = match &layout {
+            Some(layout) => self.primaries(layout, &slots)?,
+            None => vec![Target::new(seed, slots.clone())?],
         };
         targets[0].namespace = namespace.as_ref().and_then(|name| Namespace::of(name, b""));
         for Target { peer, has_data, .. } in &mut targets {
@@ -235,10 +284,17 @@ impl Restore {
             *has_data = keys > 0 || has_libraries;
             let found = match (keys, has_libraries) {
                 _ if self.replace || self.merge => continue,
+                (0, _) if self.is_of_some_slots() => continue,
                 (0, false) => continue,
                 (0, _) => "functions".to_owned(),
                 (keys, _) => counted(keys, "key"),
             };
+            if self.is_of_some_slots() {
+                return fail(format!(
+                    "{} has {found} already. --merge overwrites those of the chosen slots that are in the backup",
+                    peer.address
+                ));
+            }
             if self.pattern.is_some() {
                 return fail(format!(
                     "{} has {found} already. --merge overwrites those that match",
@@ -247,14 +303,41 @@ impl Restore {
             }
             return fail(format!(
                 "{} has {found} already. --replace deletes the existing data first; --merge keeps what the backup \
-                 does not have",
+                 does not have, and sets all other keys back. --shard restores one shard alone",
                 peer.address
             ));
         }
-        Ok(Destination { targets, namespace })
+        Ok(Destination {
+            targets,
+            namespace,
+            slots,
+        })
     }
 
-    fn primaries(&self, layout: &Layout) -> Result<Vec<Target<'_>>, Failure> {
+    fn chosen_slots(&self, layout: Option<&Layout>) -> Result<SlotSet, Failure> {
+        if !self.shard {
+            return Ok(self.slots.clone().unwrap_or_else(SlotSet::full));
+        }
+        let Some(layout) = layout else {
+            return fail("--shard needs a node of a cluster, and a user without a namespace");
+        };
+        let own = layout.myself();
+        let primary = own
+            .line
+            .primary
+            .and_then(|id| layout.find(id))
+            .unwrap_or(own);
+        match primary.line.slots.is_empty() {
+            true => fail(format!(
+                "{} has no slots. Give it the lost ones first",
+                primary.address
+            )),
+            false => Ok(primary.line.slots.clone()),
+        }
+    }
+
+    /// The primaries that own any of these slots.
+    fn primaries(&self, layout: &Layout, slots: &SlotSet) -> Result<Vec<Target<'_>>, Failure> {
         let owned: usize = layout
             .primaries()
             .map(|primary| primary.line.slots.len())
@@ -266,13 +349,16 @@ impl Restore {
         }
         layout.check_slots_rest(&self.access)?;
         let mut targets = Vec::new();
-        for primary in layout.primaries() {
+        for primary in layout
+            .primaries()
+            .filter(|it| it.line.slots.intersects(slots))
+        {
             let mut peer = Peer::new(&primary.address, &self.access);
             // After a CLUSTER command, a proxying node counts and deletes only its own keys for this connection.
             if peer.cluster_info()?.text("cluster_state") != "ok" {
                 return fail(format!("{} says that the cluster is down", peer.address));
             }
-            targets.push(Target::new(peer, primary.line.slots.clone())?);
+            targets.push(Target::new(peer, common_slots(&primary.line.slots, slots))?);
         }
         Ok(targets)
     }

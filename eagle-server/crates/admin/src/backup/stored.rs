@@ -1,10 +1,10 @@
 //! A backup that has been read completely and verified.
 
-use super::folder::PARTIAL;
+use super::folder::{self, PARTIAL};
 use super::manifest::{self, Manifest, ShardSnapshot};
 use super::origin::{Named, Origin};
 use crate::archive::touched::Touched;
-use crate::layout::slots_named;
+use crate::layout::{common_slots, slots_named};
 use crate::outcome::{Failure, counted, fail};
 use crate::snapshot::{self, Contents, Tally, Wanted};
 use crate::waiting;
@@ -26,6 +26,10 @@ pub struct Stored {
     pub files: Vec<StoredFile>,
     /// The slots that had no owner when it was taken.
     gaps: SlotSet,
+    /// What it is a part of, and which, if it is a single file that lacks other slots.
+    pub part: Option<String>,
+    /// Only the keys of these slots count.
+    pub chosen: SlotSet,
     /// The manifest says that all files show the same instant.
     is_of_one_instant: bool,
     /// Only the keys that match count.
@@ -49,13 +53,10 @@ pub struct StoredFile {
 type KeyName = (u64, Vec<u8>);
 
 impl Stored {
-    /// Checks the backup in a folder, or a single RDB file. A backup that lacks slots is rejected, unless
-    /// `allows_gaps`.
-    pub fn check(
-        path: &Path,
-        allows_gaps: bool,
-        pattern: Option<&[u8]>,
-    ) -> Result<Stored, Failure> {
+    /// Checks the backup in a folder, or a single RDB file, as far as it has `wanted` keys. A backup that lacks wanted slots is rejected,
+    /// unless `allows_gaps`.
+    pub fn check(path: &Path, allows_gaps: bool, wanted: Wanted<'_>) -> Result<Stored, Failure> {
+        let pattern = wanted.pattern;
         let named = Named::of(path)?;
         if let Named::File(origin) = named {
             if path
@@ -67,12 +68,13 @@ impl Stored {
                     path.display()
                 ));
             }
-            let slots = &SlotSet::full();
-            let file = StoredFile::survey(origin, Wanted { slots, pattern })?;
-            return Stored::of_instant(Vec::new(), vec![file], pattern);
+            let file = StoredFile::survey(origin, wanted)?;
+            let part = part_of(path, &file, wanted.slots)?;
+            let stored = Stored::of_instant(Vec::new(), vec![file], wanted)?;
+            return Ok(Stored { part, ..stored });
         }
         let manifest = read_manifest(&named, path)?;
-        let gaps = manifest.gaps();
+        let gaps = common_slots(&manifest.gaps(), wanted.slots);
         if !gaps.is_empty() && !allows_gaps {
             return fail(format!(
                 "{} is NOT WHOLE: it lacks {}, which had no owner when it was taken. --allow-gaps accepts that",
@@ -83,22 +85,25 @@ impl Stored {
         let files = manifest
             .files
             .iter()
-            .map(|entry| check_file(&named, entry, pattern));
+            .filter(|entry| entry.slots.intersects(wanted.slots))
+            .map(|entry| check_file(&named, entry, wanted));
         Ok(Stored {
             files: files.collect::<Result<_, _>>()?,
             taken: Some(manifest.taken),
             gaps,
+            part: None,
+            chosen: wanted.slots.clone(),
             is_of_one_instant: manifest.is_of_one_instant == Some(true),
             pattern: pattern.map(<[u8]>::to_vec),
             revived_from_ms: None,
         })
     }
 
-    /// Files of one instant that have all slots. `imports` have keys of those slots too, which count unless `files` have them.
+    /// Files of one instant that have all wanted slots. `imports` have keys of those slots too, which count unless `files` have them.
     pub fn of_instant(
         imports: Vec<StoredFile>,
         mut files: Vec<StoredFile>,
-        pattern: Option<&[u8]>,
+        Wanted { slots, pattern }: Wanted<'_>,
     ) -> Result<Stored, Failure> {
         for mut import in imports {
             import.yield_to(&files, pattern)?;
@@ -108,6 +113,8 @@ impl Stored {
             taken: None,
             files,
             gaps: SlotSet::new(),
+            part: None,
+            chosen: slots.clone(),
             is_of_one_instant: true,
             pattern: pattern.map(<[u8]>::to_vec),
             revived_from_ms: None,
@@ -118,6 +125,11 @@ impl Stored {
         self.files.iter().map(|file| &file.contents)
     }
 
+    /// Whether only some slots were chosen.
+    pub fn is_of_some_slots(&self) -> bool {
+        self.chosen != SlotSet::full()
+    }
+
     pub fn is_of_one_instant(&self) -> bool {
         self.is_of_one_instant || self.files.len() == 1
     }
@@ -126,13 +138,17 @@ impl Stored {
         self.contents().map(|contents| contents.keys).sum()
     }
 
-    /// The number of keys in words. With a pattern, it says that only those that match were counted.
+    /// The number of keys in words. It says so if only some keys were counted.
     pub fn counted_keys(&self) -> String {
         let keys = counted(self.keys(), "key");
-        match self.pattern.as_deref().map(String::from_utf8_lossy) {
+        let keys = match self.pattern.as_deref().map(String::from_utf8_lossy) {
             None => keys,
             Some(pattern) if self.keys() == 0 => format!("no key matching '{pattern}'"),
             Some(pattern) => format!("{keys} matching '{pattern}'"),
+        };
+        match self.is_of_some_slots() {
+            true => format!("{keys} in {}", slots_named(&self.chosen)),
+            false => keys,
         }
     }
 
@@ -145,10 +161,17 @@ impl Stored {
             true => " All shards are of one instant.",
             false => " The shards are NOT of one instant.",
         };
+        let wholeness = match &self.part {
+            Some(part) => format!("is NOT A WHOLE BACKUP, but {part}"),
+            None if self.is_of_some_slots() && self.gaps.is_empty() => {
+                "has the chosen part".to_owned()
+            }
+            None => wholeness(&self.gaps),
+        };
         format!(
             "{} {}: {} in {}, {}{}.{instant}",
             path.display(),
-            wholeness(&self.gaps),
+            wholeness,
             self.counted_keys(),
             counted(self.files.len() as u64, "file"),
             human_bytes(bytes),
@@ -163,6 +186,30 @@ pub fn wholeness(gaps: &SlotSet) -> String {
         true => "is complete".to_owned(),
         false => format!("LACKS {} that had no owner, and has", slots_named(gaps)),
     }
+}
+
+/// Says what the single file at `path` is, if it has only a part of the slots. Fails if it is known to lack some of the `chosen` ones.
+fn part_of(path: &Path, file: &StoredFile, chosen: &SlotSet) -> Result<Option<String>, Failure> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let folder = path.parent().filter(|it| *it != Path::new(""));
+    let folder = folder.unwrap_or(Path::new("."));
+    let manifest = Named::of(folder)
+        .ok()
+        .filter(|it| !matches!(it, Named::File(_)));
+    let manifest = manifest.and_then(|named| read_manifest(&named, folder).ok());
+    let mut entries = manifest.into_iter().flat_map(|it| it.files);
+    let Some(entry) = entries.find(|it| it.sha256 == file.contents.sha256) else {
+        let is_part = name.contains(".kept-slots-") || folder::is_of_shard(&name);
+        return Ok(is_part.then(|| "by its name a file of only some slots".to_owned()));
+    };
+    let (has, all) = (slots_named(&entry.slots), SlotSet::full());
+    if *chosen != all && !entry.slots.contains_all(chosen) {
+        return fail(format!(
+            "{} has only {has}; name its whole backup",
+            path.display()
+        ));
+    }
+    Ok((entry.slots != all).then(|| format!("its file for {has}")))
 }
 
 fn read_manifest(folder: &Named, location: &Path) -> Result<Manifest, Failure> {
@@ -193,7 +240,7 @@ fn read_manifest(folder: &Named, location: &Path) -> Result<Manifest, Failure> {
 fn check_file(
     folder: &Named,
     entry: &ShardSnapshot,
-    pattern: Option<&[u8]>,
+    Wanted { slots, pattern }: Wanted<'_>,
 ) -> Result<StoredFile, Failure> {
     let origin = folder.file(&entry.name);
     let differs = |how: String| fail(format!("{origin} is damaged or was changed: {how}"));
@@ -201,12 +248,12 @@ fn check_file(
     if bytes != entry.bytes {
         return differs(format!("it has {bytes} bytes instead of {}", entry.bytes));
     }
-    let slots = &entry.slots;
+    let slots = &common_slots(&entry.slots, slots);
     let file = StoredFile::survey(origin.clone(), Wanted { slots, pattern })?;
     if file.contents.sha256 != entry.sha256 {
         return differs("its SHA-256 differs from the manifest".to_owned());
     }
-    if pattern.is_none() && file.contents.keys != entry.keys {
+    if pattern.is_none() && *slots == entry.slots && file.contents.keys != entry.keys {
         return differs(format!(
             "it has {} keys of its slots instead of {}",
             file.contents.keys, entry.keys

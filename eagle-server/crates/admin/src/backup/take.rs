@@ -68,7 +68,11 @@ pub struct Backup {
 impl Backup {
     pub fn run(&self) -> Result<(), Failure> {
         if self.check {
-            let stored = Stored::check(&self.folder, self.allow_gaps, None)?;
+            let stored = Stored::check(
+                &self.folder,
+                self.allow_gaps,
+                (&eagle_cluster::SlotSet::full()).into(),
+            )?;
             say(&stored.summary(&self.folder));
             return match self.one_instant && !stored.is_of_one_instant() {
                 true => fail("the backup is not of one instant"),

@@ -52,7 +52,7 @@ pub struct Promote {
     /// The timeline to end on. Default: the newest that has the standby's data.
     #[arg(long, value_name = "NUMBER", conflicts_with = "from")]
     timeline: Option<u32>,
-    /// Promote the data that the standby has now, without reading the archive.
+    /// Promote the data that the standby has now, without reading the archive. This does not stop the old site.
     #[arg(long, conflicts_with_all = ["from", "at", "timeline"])]
     as_is: bool,
     #[command(flatten)]
@@ -90,15 +90,14 @@ impl Promote {
             return fail(format!("{address} is no standby: standby-mode is off"));
         }
         if self.as_is {
+            warn("--as-is does not stop the old site. Keep clients away from it.");
             return wait_for(FOLLOWER, WAIT_MAX, || {
                 mark_as_final(&mut Target::all(site, access)?)
             })?;
         }
         let way_out = |failure: Failure| match failure.is_interrupted() {
             true => failure,
-            false => {
-                failure.and("--as-is promotes the data that the standby has, without the archive.")
-            }
+            false => failure.and(self.way_without_archive()),
         };
         let mut log = self.options.location.log().map_err(way_out)?;
         Follower::check_shape(site, &log.state)?;
@@ -142,6 +141,25 @@ impl Promote {
                 failure.and("NEITHER SITE TAKES WRITES. Run the promotion again.")
             }),
         })
+    }
+
+    /// The advice if the archive cannot be read.
+    fn way_without_archive(&self) -> String {
+        const AS_IS: &str = "--as-is promotes the data that the standby has, without the archive.";
+        let Some(old) = &self.from else {
+            return AS_IS.to_owned();
+        };
+        let access = &self.options.access;
+        let writable =
+            Site::find(std::slice::from_ref(old), access).map(|it| it.without_standby_mode(access));
+        let state = match writable {
+            Ok(nodes) if !nodes.is_empty() => "STILL TAKES WRITES",
+            _ => "may still take writes",
+        };
+        format!(
+            "THE OLD SITE, {old}, {state}. Promote again when the archive is back, which loses nothing. {AS_IS} It loses all later \
+             writes, and does not stop the old site: first set `standby-mode yes` at all its nodes, or both sites take writes."
+        )
     }
 
     /// Fails if the promotion would replace data that nobody has given up.

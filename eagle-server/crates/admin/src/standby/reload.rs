@@ -33,7 +33,7 @@ impl Follower<'_> {
             self.log,
             point,
             writes,
-            None,
+            (&eagle_cluster::SlotSet::full()).into(),
             self.classify,
             self.options.work_dir.as_deref(),
         )

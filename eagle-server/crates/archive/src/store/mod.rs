@@ -45,11 +45,18 @@ pub struct Store {
     objects: Arc<dyn Objects>,
 }
 
-/// Whether a location is a URL, of any scheme, and not a path.
+/// Whether a location is meant as a URL, of any scheme, and not as a path. That includes mistyped ones, such as `s3:/bucket`.
 pub fn is_url(location: &str) -> bool {
-    location
-        .split_once("://")
-        .is_some_and(|(scheme, _)| !scheme.contains('/'))
+    let Some((first, rest)) = location.split_once('/') else {
+        return begins_with_s3(location);
+    };
+    let is_s3 = begins_with_s3(first) || first.eq_ignore_ascii_case("s3") && rest.starts_with('/');
+    is_s3 || first.ends_with(':')
+}
+
+fn begins_with_s3(text: &str) -> bool {
+    text.get(..3)
+        .is_some_and(|it| it.eq_ignore_ascii_case("s3:"))
 }
 
 impl Store {
@@ -61,7 +68,7 @@ impl Store {
                 open_bucket(path, is_interrupted).map_err(at_location)?
             }
             _ if is_url(location) => {
-                let why = "of URLs, only s3://BUCKET/PREFIX is supported";
+                let why = "of URLs, only s3://BUCKET/PREFIX is supported. For a directory of this name, begin with ./";
                 return Err(at_location(io::Error::other(why)));
             }
             _ => Arc::new(directory::Directory::at(location)),
