@@ -38,7 +38,7 @@ pub struct Paging {
     pub(crate) is_locked: AtomicBool,
     /// Bytes that the kernel has taken out of memory although the pool fits.
     pub(crate) reclaimed_bytes: AtomicU64,
-    /// When a read of the pool has failed last, in Unix milliseconds; 0 if none has.
+    /// When a read of the pool has failed last, by the steady clock; 0 if none has.
     pub(crate) read_failed_at_ms: AtomicU64,
     /// Bytes of the pool's file whose disk blocks are shared with a copy of the file.
     pub(crate) shared_bytes: AtomicU64,

@@ -68,7 +68,7 @@ pub struct Shutdown {
     dataset: Mutex<()>,
     /// The last snapshot is being written.
     saves: AtomicBool,
-    /// Until when to wait for replicas (Unix milliseconds); 0 if not waiting.
+    /// Until when to wait for replicas (steady clock); 0 if not waiting.
     pub waits_until_ms: AtomicU64,
     signals: OnceLock<Signals>,
     /// See [`Shutdown::watch_signals_here`].

@@ -74,7 +74,7 @@ pub struct Waiter {
     pub awaited: Awaited,
     /// How to serve it; known to the command layer.
     pub task: Box<dyn Any + Send + Sync>,
-    /// Unix time in milliseconds; `None` blocks forever.
+    /// A time of the steady clock; `None` blocks forever.
     pub deadline_ms: Option<u64>,
     /// Its place in every queue; the lowest is served first.
     turn: u64,

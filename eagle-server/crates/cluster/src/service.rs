@@ -81,7 +81,7 @@ pub trait Listener: Send + Sync {
     fn follow(&self, primary: (String, u16), has_my_data: bool);
     /// This node must be a primary. `flush`: delete all data.
     fn become_primary(&self, flush: bool);
-    /// Pauses writes until this time (Unix milliseconds); `None` ends the pause.
+    /// Pauses writes until this time of the steady clock; `None` ends the pause.
     fn pause_writes(&self, until_ms: Option<u64>);
     /// The topology has changed, so some slots may no longer be served here. Called without the lock.
     fn reshaped(&self, topology: &Topology);

@@ -53,7 +53,7 @@ pub fn check(socket: &impl AsFd, purpose: Use) -> io::Result<()> {
     Ok(())
 }
 
-/// When [`check`] last failed, in Unix milliseconds; 0 if it never did.
+/// When [`check`] last failed, by [`steady_ms`]; 0 if it never did.
 pub fn refused_at_ms() -> u64 {
     REFUSED_AT_MS.load(Relaxed)
 }

@@ -49,7 +49,7 @@ pub fn start<T: Send + 'static>(
     started.inspect_err(|_| REFUSED_AT_MS.store(steady_ms(), Relaxed))
 }
 
-/// When the system last refused a thread, in Unix milliseconds; 0 if it never did.
+/// When the system last refused a thread, by [`steady_ms`]; 0 if it never did.
 pub fn refused_at_ms() -> u64 {
     REFUSED_AT_MS.load(Relaxed)
 }

@@ -57,7 +57,7 @@ impl Phase {
     }
 }
 
-/// The part of a job that changes. Times are Unix milliseconds; 0 means not yet.
+/// The part of a job that changes. Times are milliseconds of the steady clock; 0 means not yet.
 #[derive(Clone, Debug, Default)]
 pub struct Status {
     pub phase: Phase,
@@ -254,7 +254,7 @@ pub struct Inbound {
     pub job: Arc<Job>,
     /// Stale keys of the slots are deleted and the replicas are notified, so the import may write keys.
     pub is_ready: bool,
-    /// When the source was last told that this node is alive (Unix milliseconds).
+    /// When the source was last told that this node is alive (steady clock).
     pub acked_ms: u64,
     /// When the source reported that it has paused writes to the slots.
     pub asked_ms: u64,

@@ -90,7 +90,7 @@ pub enum Effect {
         /// Whether to delete all data.
         flush: bool,
     },
-    /// Pause clients' writes until this time (Unix milliseconds), or end the pause.
+    /// Pause clients' writes until this time, or end the pause.
     PauseWrites(Option<u64>),
     /// Write to the server's log.
     Log(LogLevel, String),
