@@ -176,6 +176,7 @@ class Results:
             (f"first reply after kill -9, with {RESTART_KEYS:,} keys", "ms", medians("restart", RESTART)),
             ("slowest write during a snapshot", "ms", medians("tails", f"{JOBS['snapshot']}: worst, ms")),
             ("CPU time for a job of BullMQ", "µs", medians("jobs", jobs.title("BullMQ"))),
+            ("CPU time for a job of Celery, where **EagleDB loses**", "µs", medians("jobs", jobs.title("Celery"))),
             (f"CPU time for a request to a nearly idle cache ({rate:,} a second), where **EagleDB loses**", "µs",
              medians("fixed-rate", fixed_rate.title(rate, fixed_rate.PRIMARY))),
         ):
