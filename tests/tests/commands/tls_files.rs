@@ -439,6 +439,19 @@ fn files_that_are_renewed_in_place_are_taken_up() {
     assert_eq!(client.info("tls_reloads"), "1");
 
     files.openssl("req -new -key server.key -out any.csr -subj /CN=x");
+    client
+        .call(&["CONFIG", "SET", "tls-replication", "yes"])
+        .assert_ok();
+    let second = shown();
+    sign(&files, "serving", "ca", "extendedKeyUsage=serverAuth", "");
+    fs::rename(files.path("serving.crt"), files.path("server.crt")).unwrap();
+    wait_until("a certificate for servers to be refused", PATIENCE, || {
+        server
+            .log()
+            .contains("stay in force: the certificate 'CN=serving' is valid only for servers")
+    });
+    assert_eq!(shown(), second);
+
     sign(&files, "past", "ca", "", "-days 0");
     client
         .call(&["CONFIG", "SET", "tls-cert-file", &files.path("past.crt")])

@@ -22,6 +22,8 @@ pub struct Context {
     pub(super) connector: Connector,
     /// Log messages about settings that are not supported or have no effect.
     pub(super) notes: Vec<String>,
+    /// Why peers refuse a certificate of this node, if it was not issued for the side on which the node uses it.
+    pub(super) misuse: Option<String>,
     /// The summary of the certificate in `tls-cert-file` that expires first.
     pub(super) server_certificate: Summary,
     /// The same for `tls-client-cert-file`, if that is set.

@@ -143,9 +143,13 @@ impl Renewal {
     }
 }
 
-/// Reads the files again. A valid certificate is not replaced by one that has expired or is not yet valid.
+/// Reads the files again. A valid certificate is not replaced by one that has expired, is not yet valid, or was issued for the other side
+/// of a connection.
 fn load_if_better(present: &Context, now_s: i64) -> Result<Context, String> {
     let new = Context::load(&present.settings)?;
+    if let (None, Some(misuse)) = (&present.misuse, &new.misuse) {
+        return Err(misuse.clone());
+    }
     let own = |(role, _): &(&str, &Summary)| *role != "ca";
     for ((role, old), (_, new)) in present
         .certificates()

@@ -69,17 +69,34 @@ impl Context {
         };
         let mut notes = parts.offer.notes.clone();
         notes.extend(authorities.note_missing_root());
+        let is_only_for_servers = |own: &Identity| parts.trust.is_only_for_servers(&own.key.cert);
+        let outgoing = client.as_ref().unwrap_or(&server);
+        let has_links = settings.tls_cluster || settings.tls_replication;
+        let misuse = if has_links && is_only_for_servers(outgoing) == Some(true) {
+            Some(format!(
+                "the certificate '{}' is valid only for servers, so other nodes refuse this node's connections. Use one that is valid for \
+                 clients too, or set tls-client-cert-file",
+                outgoing.summary.subject
+            ))
+        } else {
+            (is_only_for_servers(&server) == Some(false)).then(|| {
+                let subject = &server.summary.subject;
+                format!("the certificate '{subject}' is valid only for clients, so clients and other nodes refuse this server")
+            })
+        };
+        notes.extend(misuse.clone());
         Ok(Context {
             settings: settings.clone(),
             stamp,
             for_clients: acceptor(for_clients),
             for_bus,
             for_metrics,
-            connector: parts.connector(client.as_ref().or(Some(&server)))?,
+            connector: parts.connector(Some(outgoing))?,
             server_certificate: server.summary,
             client_certificate: client.map(|client| client.summary),
             authority: authorities.first_to_expire(),
             notes,
+            misuse,
         })
     }
 }

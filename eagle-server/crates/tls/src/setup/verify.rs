@@ -41,6 +41,14 @@ impl Trust {
             for_servers: store(X509PurposeId::SSL_SERVER)?,
         })
     }
+
+    /// Whether peers would accept this chain only from a server (`Some(true)`), or only from a client.
+    pub fn is_only_for_servers(&self, chain: &[CertificateDer<'_>]) -> Option<bool> {
+        let (own, intermediates) = chain.split_first()?;
+        let stores = [&self.for_servers, &self.for_clients];
+        let [as_server, as_client] = stores.map(|it| verify_chain(it, own, intermediates).is_ok());
+        (as_server != as_client).then_some(as_server)
+    }
 }
 
 /// Shows no certificates: there may be hundreds.
