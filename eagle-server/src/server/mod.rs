@@ -133,6 +133,7 @@ fn load_users(settings: &Config, lines: &[Vec<Vec<u8>>]) -> Result<Acl, String> 
         tracing::warn!("{}", String::from_utf8_lossy(&error));
         "Critical error while loading ACLs. Exiting.".to_owned()
     })?;
+    command::sharing::texts::note_declared(&acl, security.requirepass.as_bytes());
     if !security.aclfile.is_empty() {
         acl.load(&security.aclfile, all_channels)
             .map_err(|faults| {
@@ -141,6 +142,7 @@ fn load_users(settings: &Config, lines: &[Vec<Vec<u8>>]) -> Result<Acl, String> 
                     String::from_utf8_lossy(&faults)
                 )
             })?;
+        command::sharing::texts::note_acl_file(&security.aclfile);
         if !security.requirepass.is_empty() && acl.authenticate(b"default", b"").is_some() {
             tracing::warn!(
                 "The user 'default' has NO PASSWORD: with an aclfile, requirepass has no effect. Give the password in that file"

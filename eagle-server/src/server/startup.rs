@@ -129,15 +129,15 @@ fn proc_title(program: &str, config_file: Option<&Path>) -> Option<ProcTitle> {
 fn load(sources: &Sources) -> Result<(Startup, Added), ConfigError> {
     let dir = std::env::current_dir()
         .map_or_else(|_| "/".to_owned(), |dir| dir.to_string_lossy().into_owned());
-    file::load_all(
-        sources,
-        &mut Surroundings {
-            dir: &dir,
-            stdin: &mut io::stdin(),
-            is_command: &command::is_declared,
-            check_user: &check_user,
-        },
-    )
+    let mut around = Surroundings {
+        dir: &dir,
+        stdin: &mut io::stdin(),
+        is_command: &command::is_declared,
+        check_user: &check_user,
+    };
+    let (startup, added, texts) = file::load_with_texts(sources, &mut around)?;
+    command::sharing::texts::note_configuration(texts);
+    Ok((startup, added))
 }
 
 /// Checks a `user` line. As in Redis, the rule's index in an error counts from the first word of the line.

@@ -7,7 +7,7 @@ use eagledb_tests::replicas::LONG;
 use eagledb_tests::{Client, Launch, Reply, Server, tool, wait_until};
 use rustix::process::Signal;
 
-const PRESETS: [Preset; 2] = [Preset::Durable, Preset::Cache];
+pub const PRESETS: [Preset; 2] = [Preset::Durable, Preset::Cache];
 
 fn settle(preset: Preset, password: &str) -> Server {
     let launch = preset.launch().option("repl-diskless-sync-delay", "0");
@@ -36,21 +36,21 @@ fn set_node_timeout(nodes: &mut [Server], timeout_ms: &str) {
     }
 }
 
-fn login(node: &Server, user: &str, password: &str) -> Option<Client> {
+pub fn login(node: &Server, user: &str, password: &str) -> Option<Client> {
     let mut client = node.client();
     let reply = client.call(&["AUTH", user, password]);
     reply.error().is_none().then_some(client)
 }
 
 #[track_caller]
-fn call(node: &Server, password: &str, line: &str) -> Reply {
+pub fn call(node: &Server, password: &str, line: &str) -> Reply {
     let mut client = login(node, "default", password).expect("the password works");
     client.call(&Vec::from_iter(line.split(' ')))
 }
 
 /// Waits until all nodes know each other, replicate, and have no finding about the cluster.
 #[track_caller]
-fn wait_well(nodes: &[Server], password: &str) {
+pub fn wait_well(nodes: &[Server], password: &str) {
     const OF_MACHINE: [&str; 3] = ["finding_cpu", "finding_disk", "finding_pool_nearly"];
     let is_finding = |line: &str| {
         line.starts_with("finding_") && !OF_MACHINE.iter().any(|it| line.starts_with(it))
@@ -60,7 +60,7 @@ fn wait_well(nodes: &[Server], password: &str) {
             let info = call(node, password, "CLUSTER INFO").text();
             info.contains("cluster_state:ok")
                 && info.contains(&format!("cluster_known_nodes:{}", nodes.len()))
-                && info.contains("cluster_bus_links_with_second_secret:0")
+                && (info.contains("second_secret:0") || !info.contains("second_secret"))
                 && !call(node, password, "INFO health")
                     .text()
                     .lines()
@@ -69,7 +69,7 @@ fn wait_well(nodes: &[Server], password: &str) {
     });
 }
 
-fn edit(node: &Server, change: impl Fn(&str) -> Option<String>) {
+pub fn edit(node: &Server, change: impl Fn(&str) -> Option<String>) {
     let text = std::fs::read_to_string(node.config_path()).unwrap();
     let lines = Vec::from_iter(text.lines().filter_map(change));
     std::fs::write(node.config_path(), lines.join("\n") + "\n").unwrap();
@@ -81,7 +81,7 @@ fn write_new_password(node: &Server) {
     });
 }
 
-fn restart(node: &mut Server) {
+pub fn restart(node: &mut Server) {
     assert!(node.stop().success());
     node.start();
 }
@@ -198,7 +198,7 @@ fn change_in_files(mut nodes: Vec<Server>, preset: Preset) -> Vec<Server> {
     nodes
 }
 
-fn wait_logins(nodes: &[Server], user: &str, password: &str, works: bool) {
+pub fn wait_logins(nodes: &[Server], user: &str, password: &str, works: bool) {
     wait_until(&format!("the login of {user} to be {works}"), LONG, || {
         nodes
             .iter()

@@ -1,7 +1,7 @@
 //! `cluster-sharing`: users, function libraries and settings that reach all nodes.
 
 use eagledb_tests::admin::Running;
-use eagledb_tests::{Cluster, Launch, Reply, Server, preset, wait_until};
+use eagledb_tests::{Client, Cluster, Launch, Reply, Server, preset, wait_until};
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
@@ -270,6 +270,24 @@ fn a_node_that_was_away_never_admits_a_deleted_user() {
     cluster.nodes[2].start();
     let refusal = call(&cluster.nodes[2], "AUTH leaver any").expect_error();
     assert!(refusal.starts_with("WRONGPASS"), "{refusal}");
+}
+
+#[test]
+fn a_shared_user_takes_the_same_work_among_few_and_among_many() {
+    let node = launch().start_alone();
+    let mut client = node.client();
+    let mut cpu_s_for = |names: std::ops::Range<u32>| {
+        let cpu_s = |client: &mut Client| client.info("used_cpu_user").parse::<f64>().unwrap();
+        let before = cpu_s(&mut client);
+        let line = |name| format!("ACL SETUSER {name} on >word ~{name}:* +@read");
+        let words = |line: String| Vec::from_iter(line.split(' ').map(str::to_owned));
+        client.run_all(&Vec::from_iter(names.map(line).map(words)));
+        cpu_s(&mut client) - before
+    };
+    let first = cpu_s_for(0..500);
+    cpu_s_for(500..2500);
+    let last = cpu_s_for(2500..3000);
+    assert!(last < 3.0 * first + 0.2, "{first} s, then {last} s");
 }
 
 #[test]

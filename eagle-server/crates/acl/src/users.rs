@@ -8,9 +8,10 @@ use super::rule_error::RuleError;
 use super::selector::has_spaces;
 use super::user::{Setting, User};
 use eagle_base::config::{Dialect, Manners};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The user of connections that have not logged in.
 const DEFAULT: &[u8] = b"default";
@@ -23,6 +24,8 @@ pub struct Acl {
     /// Sorted by name, by bytes.
     users: RwLock<BTreeMap<Box<[u8]>, Arc<Identity>>>,
     default: Arc<Identity>,
+    /// How often the users were locked for a change.
+    changes: AtomicU64,
     /// Held while the ACL file is written.
     saving: Mutex<()>,
     pub log: Log,
@@ -37,6 +40,7 @@ impl Acl {
             manners: Dialect::Redis70.manners(),
             users: RwLock::new(BTreeMap::from([(DEFAULT.into(), default.clone())])),
             default,
+            changes: AtomicU64::new(0),
             saving: Mutex::default(),
             log: Log::default(),
         }
@@ -112,7 +116,7 @@ impl Acl {
             ]
             .concat()
         })?;
-        let mut users = self.users.write();
+        let mut users = self.change();
         let known = users.get(name).cloned();
         let mut user = match &known {
             Some(identity) => User::clone(&identity.user()),
@@ -147,7 +151,7 @@ impl Acl {
 
     /// Deletes users, except `default`. Returns those that existed.
     pub fn delete(&self, names: &[&[u8]]) -> Vec<Arc<Identity>> {
-        let mut users = self.users.write();
+        let mut users = self.change();
         let deletable = names.iter().filter(|name| ***name != *DEFAULT);
         let gone: Vec<_> = deletable.filter_map(|name| users.remove(*name)).collect();
         gone.iter().for_each(|identity| identity.retire());
@@ -157,7 +161,7 @@ impl Acl {
     /// Sets `requirepass`: the only password of the default user; none if it is empty.
     pub fn set_default_password(&self, password: &[u8]) {
         let setting = self.setting(false);
-        let _users = self.users.write();
+        let _users = self.change();
         let mut user = User::clone(&self.default.user());
         let rule = if password.is_empty() {
             b"nopass".to_vec()
@@ -175,7 +179,7 @@ impl Acl {
     /// Creates the users of the configuration file.
     pub fn declare(&self, declarations: &[Declaration], all_channels: bool) -> Result<(), Vec<u8>> {
         let setting = self.setting(all_channels);
-        let mut users = self.users.write();
+        let mut users = self.change();
         for Declaration { name, rules } in declarations {
             if has_spaces(name) {
                 return Err(b"Spaces not allowed in ACL usernames".to_vec());
@@ -233,7 +237,7 @@ impl Acl {
         let mut fresh = read_file(path, self.setting(all_channels))?;
         let all_powerful = || User::all_powerful(self.catalogue);
         fresh.entry(DEFAULT.into()).or_insert_with(all_powerful);
-        let mut users = self.users.write();
+        let mut users = self.change();
         let mut known = std::mem::take(&mut *users);
         for (name, user) in fresh {
             let identity = match known.remove(&name) {
@@ -276,6 +280,18 @@ impl Acl {
             }
         }
         Ok(())
+    }
+
+    /// A number that grows with each change of a user. Read it before the users.
+    #[doc(hidden)]
+    pub fn version(&self) -> u64 {
+        self.changes.load(Ordering::Acquire)
+    }
+
+    fn change(&self) -> RwLockWriteGuard<'_, BTreeMap<Box<[u8]>, Arc<Identity>>> {
+        let users = self.users.write();
+        self.changes.fetch_add(1, Ordering::Release);
+        users
     }
 
     fn setting(&self, all_channels: bool) -> Setting<'static> {

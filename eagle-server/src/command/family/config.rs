@@ -5,12 +5,11 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Hold, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Docs, Family, Traits, help_row};
-use crate::command::service::sharing::note_written;
+use crate::command::service::sharing;
 use eagle_base::config::directive::{self, Flags as DirectiveFlags};
 use eagle_base::config::live::matching;
 use eagle_base::config::special::os_error_text;
 use eagle_base::config::{Caller, Permission, SetError};
-use eagle_cluster::sharing::Kind;
 use std::io;
 use std::sync::atomic::Ordering;
 
@@ -117,11 +116,11 @@ fn set(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let may_wait = session.origin().may_wait() && !(session.in_exec || session.in_script);
     match cx.node.config.set_many(&pairs, caller) {
         Ok(()) => {
-            let names = &mut pairs.iter().map(|(name, _)| name);
-            if cx.session.in_exec
-                && names.any(|name| name.eq_ignore_ascii_case(b"appendonly"))
-                && cx.node.append_log.is_rewriting()
-            {
+            let is_set = |wanted: &[u8]| pairs.iter().any(|it| it.0.eq_ignore_ascii_case(wanted));
+            if is_set(b"requirepass") {
+                sharing::note_password(cx.node);
+            }
+            if cx.session.in_exec && is_set(b"appendonly") && cx.node.append_log.is_rewriting() {
                 tracing::warn!(
                     "AOF was enabled during a transaction. An AOF background was scheduled to start when possible."
                 );
@@ -242,16 +241,5 @@ fn rewrite(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
 /// Writes the present settings to the configuration file; with `forces_all`, defaults too. `None` if there is no file.
 pub(super) fn rewrite_file(cx: &Context<'_>, forces_all: bool) -> Option<io::Result<()>> {
     let file = cx.node.config_file.as_ref()?;
-    // Users from an ACL file do not belong in the configuration file.
-    let users = if cx.config.security.aclfile.is_empty() {
-        cx.node.acl.lines()
-    } else {
-        Vec::new()
-    };
-    let written = cx.node.config.rewrite(file, &users, forces_all);
-    let kinds: &[Kind] = match cx.config.security.aclfile.is_empty() {
-        true => &[Kind::Setting, Kind::User],
-        false => &[Kind::Setting],
-    };
-    Some(written.inspect(|()| note_written(cx.node, kinds)))
+    Some(sharing::rewrite(cx.node, file, forces_all, true))
 }

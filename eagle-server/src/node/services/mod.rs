@@ -23,7 +23,6 @@ use super::Node;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use eagle_base::config::Differences;
-use eagle_base::config::kind::Secret;
 use eagle_cluster::Entrance;
 use eagle_core::process::Collation;
 use eagle_core::resp::Protocol;
@@ -68,12 +67,12 @@ pub(crate) struct Services {
     pub census: crate::session::LastCensus,
 }
 
-/// The secrets that the cluster bus uses while the configured secret is being changed.
+/// The secrets that the cluster bus uses.
 #[derive(Default)]
 pub(crate) struct BusSecrets {
-    pub proved: Secret,
-    /// The previous bus secret, which this node still accepts from peers, and the time at which it switched to the new one.
-    pub former: Option<(Secret, std::time::Instant)>,
+    pub keyring: eagle_cluster::sharing::Keyring,
+    /// The configuration or CONFIG SET has named `cluster-bus-secret`.
+    pub is_named: bool,
 }
 
 /// Whether this node admits nodes of Redis and Valkey, in spite of its bus secret and lossless failover.

@@ -2,6 +2,7 @@
 
 use super::wire::Wire;
 use crate::repl::ancestry::{self, Ancestry};
+use bytes::Bytes;
 use eagle_base::config::Settings;
 use eagle_base::config::topic::preset::Preset;
 use eagle_cluster::outbound::{configured_auth, needs_no_password};
@@ -47,15 +48,15 @@ pub(crate) fn is_password_derived(settings: &Settings) -> bool {
 
 /// Introduces this node to the primary.
 pub fn greet(wire: &mut Wire, own: &Introduction<'_>) -> io::Result<()> {
-    introduce(wire, own, false).map(drop)
+    introduce(wire, own, None).map(drop)
 }
 
-/// Like [`greet`], but also returns the primary's description of its data, if the primary sends one. If `is_password_optional` is true, a
-/// primary that has no password is accepted too.
+/// Like [`greet`], but also returns the primary's description of its data, if the primary sends one. `former_passwords` is `Some` if a
+/// preset has derived the password. The primary may then have one of those, or none.
 pub(crate) fn introduce(
     wire: &mut Wire,
     own: &Introduction<'_>,
-    is_password_optional: bool,
+    former_passwords: Option<&[Bytes]>,
 ) -> io::Result<Option<Ancestry>> {
     wire.send(&[&[b"PING"]])?;
     let pong = wire.line().map_err(|error| match error.kind() {
@@ -78,16 +79,25 @@ pub(crate) fn introduce(
         )));
     }
     tracing::info!("Master replied to PING, replication can continue...");
-    if let Some(auth) = configured_auth(own.user, own.password) {
+    let former = former_passwords.into_iter().flatten();
+    let former = former.filter(|_| pong[0] != b'+');
+    let mut refusal = None;
+    for password in std::iter::once(own.password).chain(former.map(|it| &it[..])) {
+        let Some(auth) = configured_auth(own.user, password) else {
+            continue;
+        };
         wire.send_encoded(&auth)?;
         let reply = wire.line()?;
-        let is_unneeded = is_password_optional && needs_no_password(&shown(&reply));
-        if reply[0] == b'-' && !is_unneeded {
-            return Err(io::Error::other(format!(
-                "Unable to AUTH to MASTER: {}",
-                shown(&reply)
-            )));
+        let is_unneeded = former_passwords.is_some() && needs_no_password(&shown(&reply));
+        refusal = (reply[0] == b'-' && !is_unneeded).then(|| shown(&reply));
+        if refusal.is_none() {
+            break;
         }
+    }
+    if let Some(reply) = refusal {
+        return Err(io::Error::other(format!(
+            "Unable to AUTH to MASTER: {reply}"
+        )));
     }
     let port = own.port.to_string();
     let address: &[&[u8]] = &[b"REPLCONF", b"ip-address", own.address.as_bytes()];

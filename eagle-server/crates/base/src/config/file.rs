@@ -7,6 +7,7 @@
 //! Relative names, also of included files, are relative to the value of `dir` at that line, as `dir` takes effect at
 //! once. The process itself changes its directory only after everything is read.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
@@ -22,6 +23,7 @@ use super::directive::{Directive, Flags, find};
 use super::elsewhere::{self, Later};
 use super::kind::Reject;
 use super::special::os_error_text;
+use super::texts::{Text, Texts};
 use super::topic::pool_beside;
 use super::{Added, Config, Settings};
 
@@ -127,22 +129,39 @@ pub fn load_all(
     sources: &Sources,
     around: &mut Surroundings<'_>,
 ) -> Result<(Startup, Added), ConfigError> {
+    load_with_texts(sources, around).map(|(startup, added, _)| (startup, added))
+}
+
+/// As [`load_all`], with digests of all texts that were read.
+pub fn load_with_texts(
+    sources: &Sources,
+    around: &mut Surroundings<'_>,
+) -> Result<(Startup, Added, Texts), ConfigError> {
+    let mut texts = Texts::default();
     let mut text = Vec::new();
     let mut file = None;
     if let Some(name) = &sources.file {
         let path = Path::new(around.dir).join(name);
-        text = read_matching(Path::new(around.dir), name, &path).map_err(|error| match error {
+        let read = read_matching(Path::new(around.dir), name, &path, &mut texts.others);
+        text = read.map_err(|error| match error {
             // As in Redis, this file is shown with its whole path, unlike included files.
             ConfigError::Unreadable { error, .. } => unreadable(path.clone(), error),
             other => other,
         })?;
         file = Some(std::path::absolute(&path).unwrap_or(path));
+        let is_main = |text: &mut Text| Some(&text.name) == file.as_ref();
+        texts.main = texts.others.pop_if(is_main).unwrap_or_default();
     }
     if sources.reads_stdin {
         let path = || PathBuf::from("-");
         let input = read_bounded(around.stdin).map_err(|error| unreadable(path(), error))?;
         text.extend_from_slice(&input);
+        texts.others.push(Text::new("standard input", None, &input));
     }
+    texts.others.extend([
+        Text::new("EAGLEDB_DEFAULTS", None, &sources.defaults),
+        Text::new(Text::OPTIONS, None, &sources.options),
+    ]);
     let mut loader = Loader {
         startup: Startup {
             config: Config::default(),
@@ -155,6 +174,8 @@ pub fn load_all(
         settings: Config::started_in(around.dir).into(),
         accumulated: Vec::new(),
         named: Vec::new(),
+        texts,
+        user_names: HashSet::new(),
         depth: 0,
         around,
     };
@@ -166,6 +187,7 @@ pub fn load_all(
         mut startup,
         named,
         mut settings,
+        texts,
         ..
     } = loader;
     // Repeat until nothing changes, because one default may imply another. For example, a cluster implies a bus secret, and that secret
@@ -183,7 +205,7 @@ pub fn load_all(
     }
     startup.config.settle();
     check_whole(&startup.config)?;
-    Ok((startup, settings.added))
+    Ok((startup, settings.added, texts))
 }
 
 struct Loader<'a, 'b> {
@@ -194,6 +216,8 @@ struct Loader<'a, 'b> {
     accumulated: Vec<&'static str>,
     /// The directives for which there was a line.
     named: Vec<&'static str>,
+    texts: Texts,
+    user_names: HashSet<Vec<u8>>,
     depth: usize,
     around: &'a Surroundings<'b>,
 }
@@ -322,7 +346,7 @@ impl Loader<'_, '_> {
         let pattern = std::str::from_utf8(pattern)
             .map_err(|_| Reject::from("argument must be valid UTF-8"))?;
         let dir = PathBuf::from(&self.settings.config.process.dir);
-        let text = read_matching(&dir, pattern, &dir.join(pattern))?;
+        let text = read_matching(&dir, pattern, &dir.join(pattern), &mut self.texts.others)?;
         self.depth += 1;
         let outcome = self.read_text(&text, 1..);
         self.depth -= 1;
@@ -356,7 +380,7 @@ impl Loader<'_, '_> {
     }
 
     fn add_user(&mut self, words: &[Vec<u8>]) -> Result<(), Reject> {
-        let is_known = self.startup.users.iter().any(|known| known[0] == words[0]);
+        let is_known = !self.user_names.insert(words[0].clone());
         let checked = if is_known {
             let duplicate = "Duplicate user found. A user can only be defined once in config files";
             Err((1, duplicate.to_owned()))
@@ -454,16 +478,23 @@ pub(super) fn trimmed(line: &[u8]) -> &[u8] {
 }
 
 /// Reads the file `path`, which errors call `name`. If it is a pattern, reads all matching files, sorted by name;
-/// there may be none.
-fn read_matching(dir: &Path, name: &str, path: &Path) -> Result<Vec<u8>, ConfigError> {
+/// there may be none. Adds each file to `texts`.
+fn read_matching(
+    dir: &Path,
+    name: &str,
+    path: &Path,
+    texts: &mut Vec<Text>,
+) -> Result<Vec<u8>, ConfigError> {
+    let mut read = |path: &Path| {
+        let bytes = File::open(path).and_then(|file| read_bounded(&mut &file));
+        bytes.inspect(|bytes| texts.push(Text::of_file(path, bytes)))
+    };
     if !name.contains(['*', '?', '[']) {
-        let file = File::open(path).and_then(|file| read_bounded(&mut &file));
-        return file.map_err(|error| unreadable(PathBuf::from(name), error));
+        return read(path).map_err(|error| unreadable(PathBuf::from(name), error));
     }
     let mut text = Vec::new();
     for path in expand(dir, name) {
-        let file = File::open(&path).and_then(|file| read_bounded(&mut &file));
-        text.extend(file.map_err(|error| unreadable(path.clone(), error))?);
+        text.extend(read(&path).map_err(|error| unreadable(path.clone(), error))?);
         if text.last().is_some_and(|last| *last != b'\n') {
             text.push(b'\n');
         }

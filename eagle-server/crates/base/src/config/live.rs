@@ -21,6 +21,7 @@ use super::directive::{Directive, Flags, all, find};
 use super::elsewhere::later_names;
 use super::kind::Reject;
 use super::rewrite::rewrite_all;
+use super::texts::Texts;
 use super::{Added, Config, Differences, Manners, Settings};
 use crate::shared::{Copied, Shared};
 
@@ -141,8 +142,20 @@ impl Live {
 
     /// Updates `file` with the present values; see [`rewrite()`](super::rewrite::rewrite).
     pub fn rewrite(&self, file: &Path, users: &[Vec<u8>], forces_all: bool) -> io::Result<()> {
+        self.rewrite_among(&mut Texts::default(), file, users, forces_all)
+    }
+
+    /// As [`Live::rewrite`]. `texts` describes the whole configuration, and gets the new main file.
+    #[doc(hidden)]
+    pub fn rewrite_among(
+        &self,
+        texts: &mut Texts,
+        file: &Path,
+        users: &[Vec<u8>],
+        forces_all: bool,
+    ) -> io::Result<()> {
         let _writing = self.writing.lock();
-        rewrite_all(file, &self.settings(), users, forces_all)
+        rewrite_all(file, &self.settings(), users, forces_all, texts)
     }
 
     /// The present values. Cheap; keep the result for one command, not for the life of a connection.

@@ -5,6 +5,8 @@
 //! added at the end, below a signature, but only if its value is not the default. Lines that are no longer needed are
 //! removed.
 //!
+//! With a preset or with sharing, a comment names the [revision](super::texts::Revision), so that the server can tell later what was edited.
+//!
 //! The new file is synced and then renamed over the old one, so a crash leaves one or the other.
 
 use std::collections::VecDeque;
@@ -19,7 +21,9 @@ use hashbrown::HashMap;
 use super::directive::{all, find};
 use super::file::{TEXT_BYTES_MAX, trimmed};
 use super::kind::Line;
+use super::texts::{REVISION, Text, Texts};
 use super::topic::pool_beside;
+use super::topic::preset::Preset;
 use super::{Config, Settings};
 use crate::whole_file::{Draft, sync_folder};
 use eagle_core::text::plain::plain;
@@ -35,15 +39,22 @@ pub fn rewrite(
     users: &[Vec<u8>],
     forces_all: bool,
 ) -> io::Result<()> {
-    rewrite_all(path, &config.clone().into(), users, forces_all)
+    rewrite_all(
+        path,
+        &config.clone().into(),
+        users,
+        forces_all,
+        &mut Texts::default(),
+    )
 }
 
-/// As [`rewrite`], with the added directives.
+/// As [`rewrite`], with the added directives. `texts` describes the configuration, and gets the new main file.
 pub(super) fn rewrite_all(
     path: &Path,
     settings: &Settings,
     users: &[Vec<u8>],
     forces_all: bool,
+    texts: &mut Texts,
 ) -> io::Result<()> {
     let old = match fs::read(path) {
         Ok(text) => match plain(&text) {
@@ -53,22 +64,46 @@ pub(super) fn rewrite_all(
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         Err(error) => return Err(error),
     };
-    replace_file(path, &rewritten(&old, settings, users, forces_all))
+    let mut text = rewritten(&old, settings, users, forces_all, &texts.others);
+    let added = &settings.added;
+    if added.preset.preset != Preset::None || added.sharing.cluster_sharing {
+        let (main, others) = (Text::of_file(path, &text), texts.others.clone());
+        let line = [Texts { main, others }.revision().line(), vec![b'\n']].concat();
+        // The comment stays with the added directives.
+        let lines = text.split_inclusive(|byte| *byte == b'\n');
+        let head = lines.take_while(|line| trimmed(line) != SIGNATURE);
+        let place: usize = head.map(<[u8]>::len).sum();
+        text.splice(place..place, line);
+    }
+    replace_file(path, &text)?;
+    texts.main = Text::of_file(path, &text);
+    Ok(())
 }
 
-/// Updates the text `old`.
-fn rewritten(old: &[u8], settings: &Settings, users: &[Vec<u8>], forces_all: bool) -> Vec<u8> {
+/// Updates the text `old`. `others` are the other texts of the configuration.
+fn rewritten(
+    old: &[u8],
+    settings: &Settings,
+    users: &[Vec<u8>],
+    forces_all: bool,
+    others: &[Text],
+) -> Vec<u8> {
     let mut page = Page::read(old);
     let config = &settings.config;
     let mut default = settings.implied();
     // After CONFIG SET dbfilename the pool is still the same one, and the next start must find it.
     default.config.pool.pool_path = pool_beside(&config.persistence.dbfilename);
     for directive in all() {
-        page.put(
-            directive.name,
-            settings.lines(directive, &default),
-            forces_all,
-        );
+        let mut lines = settings.lines(directive, &default);
+        // A copy of an included password would outlast its change in the included file.
+        if let ([line], "requirepass" | "masterauth") = (&mut lines[..], directive.name) {
+            let own = [directive.name.as_bytes(), b" ", &line.words].concat();
+            let of = |text: &Text| text.directives.get(directive.name.as_bytes()).copied();
+            let files = others.iter().filter(|text| text.modified_ms.is_some());
+            let included = files.rev().find_map(of);
+            line.forced &= included != of(&Text::new("", None, &own));
+        }
+        page.put(directive.name, lines, forces_all);
     }
     let users = users.iter().map(|words| Line {
         words: words.clone(),
@@ -95,6 +130,9 @@ impl Page {
         };
         let text = text.strip_suffix(b"\n").unwrap_or(text);
         for line in text.split(|byte| *byte == b'\n').map(trimmed) {
+            if line.starts_with(REVISION) {
+                continue;
+            }
             let words = if line.starts_with(b"#") {
                 None
             } else {
@@ -208,7 +246,7 @@ mod tests {
 
     /// Sets directives like CONFIG SET.
     fn rewritten(old: &[u8], config: &Config, users: &[Vec<u8>], forces_all: bool) -> Vec<u8> {
-        super::rewritten(old, &config.clone().into(), users, forces_all)
+        super::rewritten(old, &config.clone().into(), users, forces_all, &[])
     }
 
     fn assignments(config: &mut Config, pairs: &[(&str, &str)]) {

@@ -15,7 +15,6 @@
 use super::codec::{HEADER_BYTES, SIGNATURE};
 use bytes::Bytes;
 use eagle_base::config::Secret;
-use eagle_base::config::topic::bus_secret::BusSecret;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
@@ -33,6 +32,17 @@ const NO_SECRET: u8 = 3;
 
 /// A nonce or a proof.
 type Value = [u8; 32];
+
+/// The secrets in force.
+#[derive(Clone, Default, PartialEq)]
+pub struct Secrets {
+    /// The secret that this node proves and accepts, or an empty one.
+    pub proved: Secret,
+    /// Further secrets that it accepts.
+    pub others: Vec<Secret>,
+    /// A peer without a valid proof is refused, unless `proved` is empty.
+    pub is_required: bool,
+}
 
 /// Which end of a link a node is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -85,11 +95,6 @@ impl Gate {
         }
     }
 
-    /// Returns the nonce of this end of the link, and the peer's nonce if it has been received.
-    pub fn nonces(&self) -> (Value, Option<Value>) {
-        (self.nonce, self.peer_nonce)
-    }
-
     /// Takes a frame if it belongs to the exchange. Returns false for any other frame.
     pub fn take(&mut self, frame: &[u8]) -> bool {
         if frame.len() != HEADER_BYTES || frame[8..10] != VERSION || frame[12..14] != TYPE {
@@ -106,8 +111,8 @@ impl Gate {
     }
 
     /// The next frame that the peer must get, if there is one.
-    pub fn next_frame(&mut self, secrets: &BusSecret) -> Option<Bytes> {
-        let secret = &secrets.cluster_bus_secret;
+    pub fn next_frame(&mut self, secrets: &Secrets) -> Option<Bytes> {
+        let secret = &secrets.proved;
         if !self.has_greeted && (!secret.is_empty() || self.peer_nonce.is_some()) {
             self.has_greeted = true;
             return Some(frame(HELLO, &self.nonce));
@@ -125,7 +130,7 @@ impl Gate {
     }
 
     /// Judges the peer's last proof by these secrets. Proofs are compared in constant time.
-    pub fn standing(&self, secrets: &BusSecret) -> Standing {
+    pub fn standing(&self, secrets: &Secrets) -> Standing {
         let proof = match (self.peer_nonce, self.received) {
             (None, _) => return Standing::Silent,
             (_, None) => return Standing::Greeted,
@@ -140,9 +145,9 @@ impl Gate {
             let mac = self.mac(secret, peer).filter(|_| !secret.is_empty());
             mac.is_some_and(|mac| mac.verify_slice(&proof).is_ok())
         };
-        if proves(&secrets.cluster_bus_secret) {
+        if proves(&secrets.proved) {
             Standing::Secret
-        } else if proves(&secrets.cluster_bus_second_secret) {
+        } else if secrets.others.iter().any(proves) {
             Standing::SecondSecret
         } else {
             Standing::OtherSecret
@@ -181,12 +186,11 @@ fn frame(step: u8, value: &Value) -> Bytes {
 mod tests {
     use super::*;
 
-    fn secrets(first: &str, second: &str) -> BusSecret {
-        BusSecret {
-            cluster_bus_secret: first.as_bytes().into(),
-            cluster_bus_second_secret: second.as_bytes().into(),
-            cluster_bus_secret_required: true,
-            cluster_bus_port_protected_mode: false,
+    fn secrets(first: &str, second: &str) -> Secrets {
+        Secrets {
+            proved: first.as_bytes().into(),
+            others: vec![second.as_bytes().into()],
+            is_required: true,
         }
     }
 
@@ -198,7 +202,7 @@ mod tests {
     }
 
     /// Runs the exchange until it rests. Returns the frames of each end.
-    fn exchange(gates: &mut [Gate; 2], secrets: [&BusSecret; 2]) -> [Vec<Bytes>; 2] {
+    fn exchange(gates: &mut [Gate; 2], secrets: [&Secrets; 2]) -> [Vec<Bytes>; 2] {
         let mut sent = [Vec::new(), Vec::new()];
         for end in [0, 1, 0, 1] {
             while let Some(frame) = gates[end].next_frame(secrets[end]) {

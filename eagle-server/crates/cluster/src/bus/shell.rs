@@ -267,7 +267,7 @@ async fn run_and_report(
     let hear = |frame: &Bytes| {
         if !wire::is_frame(frame) {
             cluster.act(|state, now_ms| state.on_frame(link, frame, now_ms));
-        } else if cluster.links().admission.is_proved(link) {
+        } else if !wire::needs_proof(frame) || cluster.links().admission.is_proved(link) {
             cluster.links().sharing.receive(frame);
         }
     };

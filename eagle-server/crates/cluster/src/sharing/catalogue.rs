@@ -62,6 +62,12 @@ impl Catalogue {
         self.0.iter()
     }
 
+    /// The entries of one kind.
+    pub fn of_kind(&self, kind: Kind) -> impl Iterator<Item = (&Key, &Entry)> {
+        let from = self.0.range((kind, Bytes::new())..);
+        from.take_while(move |(key, _)| key.0 == kind)
+    }
+
     /// Makes a change at the node `origin`. It wins over the present entry, whatever the clock says.
     pub fn change(&mut self, key: Key, value: Option<Bytes>, origin: NodeId, now_ms: u64) -> Entry {
         let least_ms = self

@@ -2,16 +2,18 @@
 //!
 //! Each node sends a status with its digest, when that changes and every few seconds. It asks one due peer a second for all entries.
 //!
-//! These frames are sent and accepted only on links whose peer has proved the bus secret.
+//! These frames are sent and accepted only on links whose peer has proved the bus secret. The exception is the digests of the credentials,
+//! by which nodes agree on that secret.
 
-use super::{Catalogue, Change, Contact, Key, RETRY_PAUSE, Spread, Subject, file, wire};
-use crate::state::Direction;
+use super::edits::Edits;
+use super::{Catalogue, Change, Contact, Key, Kind, RETRY_PAUSE, Spread, Subject, file, wire};
+use crate::state::{Direction, LinkId};
 use crate::{Cluster, NodeId};
 use bytes::Bytes;
 use eagle_base::clock::unix_ms;
 use eagle_base::log::user_data;
 use parking_lot::{Mutex, MutexGuard};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use xxhash_rust::xxh3::xxh3_64;
@@ -57,11 +59,9 @@ pub struct Report {
 pub struct State {
     log: file::Log,
     spread: Spread,
-    /// The users and settings that the server has put in force or has refused, with their versions.
-    pub applied: BTreeMap<Key, super::Version>,
-    /// Digests of the users and settings in this node's own ACL and configuration files. Each digest comes with the time of the last edit,
-    /// or 0.
-    pub own_files: Catalogue,
+    /// The keys whose entries the server has yet to put in force.
+    unapplied: BTreeSet<Key>,
+    pub edits: Edits,
     /// Why values are not in force on this node.
     pub problems: BTreeMap<Key, String>,
     pub passwords: super::Passwords,
@@ -73,6 +73,8 @@ pub struct State {
     peers: BTreeMap<NodeId, Vec<String>>,
     /// For each node: the link and the hash of the last status sent to it, and the time.
     told: BTreeMap<NodeId, (u64, u64, Instant)>,
+    /// The same for the credentials.
+    told_credentials: BTreeMap<NodeId, (u64, u64, Instant)>,
     retried_at: Option<Instant>,
 }
 
@@ -85,13 +87,30 @@ impl State {
     /// Reads the file at `path`, if it exists.
     pub fn open(&mut self, path: PathBuf) -> Result<(), String> {
         self.spread = Spread::new(Subject::Values);
-        self.spread.merge(&file::read(&path, "shared values")?);
+        let keys = self.spread.merge(&file::read(&path, "shared values")?);
+        self.unapplied.extend(keys);
         self.log = file::Log::new(path);
         Ok(())
     }
 
     pub fn catalogue(&self) -> &Catalogue {
         self.spread.catalogue()
+    }
+
+    /// The memory of this node's files, with the values that they compete with.
+    pub fn edits_and_catalogue(&mut self) -> (&mut Edits, &Catalogue) {
+        (&mut self.edits, self.spread.catalogue())
+    }
+
+    /// The keys whose entries have changed since the last call.
+    pub fn take_unapplied(&mut self) -> BTreeSet<Key> {
+        std::mem::take(&mut self.unapplied)
+    }
+
+    /// Has all users put in force again.
+    pub fn reapply_users(&mut self) {
+        let users = self.spread.catalogue().of_kind(Kind::User);
+        self.unapplied.extend(users.map(|(key, _)| key.clone()));
     }
 
     /// Changes whenever the catalogue does.
@@ -101,7 +120,10 @@ impl State {
 
     /// Makes changes at this node, `origin`, and stores them durably. After an error, nothing has changed.
     pub fn record(&mut self, origin: NodeId, changes: Vec<Change>) -> Result<(), String> {
-        self.record_at(origin, changes, unix_ms())
+        // They follow this node's earlier changes, whatever the clock says.
+        let earlier = changes.iter().map(|(key, _)| self.edits.changed_ms(key));
+        let time_ms = earlier.fold(unix_ms(), u64::max);
+        self.record_at(origin, changes, time_ms)
     }
 
     /// Records changes that were made at `time_ms`, for example by editing a file. Later changes on other nodes override them.
@@ -114,38 +136,45 @@ impl State {
         if changes.is_empty() {
             return Ok(());
         }
-        let mut next = self.spread.clone();
         let only_deletes = changes.iter().all(|(_, value)| value.is_none());
-        let new = next.change(changes, origin, time_ms);
-        let entries = next.entries();
-        if entries.len() > CATALOGUE_BYTES_MAX && !only_deletes {
+        let (new, bytes) = self.spread.draft(changes, origin, time_ms);
+        if bytes > CATALOGUE_BYTES_MAX && !only_deletes {
             return Err(format!(
                 "The shared values would exceed {} MiB",
                 CATALOGUE_BYTES_MAX >> 20
             ));
         }
-        self.store(Some(&new), entries)?;
-        self.spread = next;
+        self.store(Some(&new))?;
+        self.unapplied.extend(self.spread.merge(&new));
         self.unsent.merge_all(&new);
         Ok(())
     }
 
     /// Forgets all entries, for a node that leaves its cluster.
     pub fn clear(&mut self) {
+        self.edits.leave();
         if self.catalogue().iter().next().is_some() {
             *self = State {
                 log: std::mem::take(&mut self.log),
                 spread: Spread::new(Subject::Values),
-                own_files: std::mem::take(&mut self.own_files),
+                edits: std::mem::take(&mut self.edits),
                 ..State::default()
             };
             self.store_merged(None);
         }
     }
 
-    fn store(&mut self, changed: Option<&Catalogue>, all: Vec<u8>) -> Result<(), String> {
+    /// Stores the catalogue with the entries `changed`, which it need not have yet.
+    fn store(&mut self, changed: Option<&Catalogue>) -> Result<(), String> {
+        let all = || {
+            let mut all = self.spread.catalogue().clone();
+            if let Some(changed) = changed {
+                all.merge_all(changed);
+            }
+            wire::entries(&all)
+        };
         self.log
-            .store(changed.map(wire::entries).as_deref(), || all)
+            .store(changed.map(wire::entries).as_deref(), all)
             .map_err(|error| format!("Can't write {}: {error}", self.log.path.display()))?;
         self.store_error = None;
         Ok(())
@@ -153,7 +182,7 @@ impl State {
 
     /// Stores a catalogue that stays in force even if that fails.
     fn store_merged(&mut self, changed: Option<&Catalogue>) {
-        if let Err(error) = self.store(changed, self.spread.entries()) {
+        if let Err(error) = self.store(changed) {
             if self.store_error.is_none() {
                 tracing::warn!("{error}");
             }
@@ -204,6 +233,7 @@ impl State {
         if !taken.is_empty() {
             self.store_merged(Some(&changed));
         }
+        self.unapplied.extend(taken);
     }
 
     fn note_status(&mut self, sender: NodeId, body: &[u8]) {
@@ -239,11 +269,20 @@ impl State {
     }
 }
 
-/// Handles the frames that have arrived, and sends those that are due. A node that does not share only drops the frames.
-pub fn exchange(cluster: &Cluster, shares: bool) {
+/// What a node exchanges with its peers.
+#[derive(Clone, Copy)]
+pub struct Topics {
+    pub values: bool,
+    pub credentials: bool,
+    /// The node is changing its bus secret, so it tells its credentials even to peers that have proved none.
+    pub is_changing_secret: bool,
+}
+
+/// Handles the frames that have arrived, and sends those that are due. Frames about other topics are dropped.
+pub fn exchange(cluster: &Cluster, topics: Topics) {
     let links = cluster.links();
     let (frames, _) = std::mem::take(&mut *links.sharing.inbox.lock());
-    if !shares {
+    if !topics.values && !topics.credentials {
         return;
     }
     let (myself, reports) = cluster.look(|state| (state.my_id(), state.link_reports()));
@@ -264,12 +303,34 @@ pub fn exchange(cluster: &Cluster, shares: bool) {
     // A node that was removed from the cluster may still know the secret.
     for (sender, message, body) in messages.filter(|(sender, ..)| routes.contains_key(sender)) {
         match message {
+            wire::CREDENTIALS => {
+                // It may have dropped this node's credentials while it had no link to it.
+                if !state.passwords.peer_credentials.contains_key(&sender) {
+                    state.told_credentials.remove(&sender);
+                }
+                state.passwords.note_credentials(sender, body);
+            }
+            _ if !topics.values => {}
             wire::STATUS => state.note_status(sender, body),
             wire::PASSWORDS => state.passwords.note(sender, body),
             wire::PULL if !pulling.contains(&sender) => pulling.push(sender),
             wire::ENTRIES => drop(arrived.merge_all(&wire::read_entries(body).unwrap_or_default())),
             _ => {}
         }
+    }
+    (state.passwords.peer_credentials).retain(|id, _| routes.contains_key(id));
+    let credentials = state.passwords.credentials.bytes();
+    let frame = wire::frame(myself, wire::CREDENTIALS, &credentials);
+    let hash = xxh3_64(&credentials);
+    tell(&mut state.told_credentials, &routes, hash, |id| {
+        if topics.is_changing_secret {
+            links.send(routes[id], frame.clone());
+        }
+        topics.is_changing_secret || send(id, &frame)
+    });
+    if !topics.values {
+        state.passwords.peers.clear();
+        return;
     }
     state.merge(&arrived);
     if !pulling.is_empty() {
@@ -294,18 +355,23 @@ pub fn exchange(cluster: &Cluster, shares: bool) {
     let frame = wire::frame(myself, wire::STATUS, &status);
     let passwords = wire::frame(myself, wire::PASSWORDS, &state.passwords.own);
     (state.passwords.peers).retain(|id, _| routes.contains_key(id));
-    state
-        .told
-        .retain(|_, (.., at)| at.elapsed() < STATUS_PERIOD);
-    for (id, link) in &routes {
-        let is_told = state
-            .told
-            .get(id)
-            .is_some_and(|told| (told.0, told.1) == (link.number(), hash));
-        if !is_told && send(id, &passwords) && send(id, &frame) {
-            state
-                .told
-                .insert(*id, (link.number(), hash, Instant::now()));
+    tell(&mut state.told, &routes, hash, |id| {
+        send(id, &passwords) && send(id, &frame)
+    });
+}
+
+/// Calls `send` for each node that has not lately got the message with this hash on its present link.
+fn tell(
+    told: &mut BTreeMap<NodeId, (u64, u64, Instant)>,
+    routes: &BTreeMap<NodeId, LinkId>,
+    hash: u64,
+    send: impl Fn(&NodeId) -> bool,
+) {
+    told.retain(|_, (.., at)| at.elapsed() < STATUS_PERIOD);
+    for (id, link) in routes {
+        let last = told.get(id).map(|(link, hash, _)| (*link, *hash));
+        if last != Some((link.number(), hash)) && send(id) {
+            told.insert(*id, (link.number(), hash, Instant::now()));
         }
     }
 }

@@ -54,8 +54,13 @@ fn take_record<'b>(rest: &mut &'b [u8]) -> Option<&'b [u8]> {
 }
 
 fn checked(bytes: &[u8]) -> Option<Catalogue> {
-    let (entries, sum) = bytes.split_last_chunk::<8>()?;
-    read_entries(entries).filter(|_| xxh3_64(entries).to_be_bytes() == *sum)
+    read_entries(unseal(bytes)?)
+}
+
+/// The bytes before their checksum, if that is right.
+pub(super) fn unseal(bytes: &[u8]) -> Option<&[u8]> {
+    let (body, sum) = bytes.split_last_chunk::<8>()?;
+    (xxh3_64(body).to_be_bytes() == *sum).then_some(body)
 }
 
 fn record(entries: &[u8]) -> Vec<u8> {
@@ -72,10 +77,11 @@ fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 /// Replaces the file durably.
 pub fn write(path: &Path, entries: &[u8]) -> io::Result<()> {
-    replace(
-        path,
-        &[WHOLE, entries, &xxh3_64(entries).to_be_bytes()].concat(),
-    )
+    write_sealed(path, WHOLE, entries)
+}
+
+pub(super) fn write_sealed(path: &Path, magic: &[u8], body: &[u8]) -> io::Result<()> {
+    replace(path, &[magic, body, &xxh3_64(body).to_be_bytes()].concat())
 }
 
 /// The file of a catalogue that may be large. A change takes about the time for its own entries.

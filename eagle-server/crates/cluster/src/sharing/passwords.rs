@@ -1,18 +1,48 @@
-//! Tells whether the default user has the same passwords on all nodes. `requirepass` sets them on one node only.
+//! Tells whether other nodes have the same passwords as this one, by digests that the nodes send each other.
+//!
+//! The digests are keyed with a bus secret, so that an eavesdropper cannot test guesses of a password.
 
 use crate::NodeId;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 use std::collections::BTreeMap;
 
-/// It is keyed with the bus secret, so that an eavesdropper cannot test guesses of a password.
 type Digest = [u8; 32];
 
-/// The digests of the default user's passwords.
+fn digest(key: &[u8], purpose: &str, bytes: &[u8]) -> Digest {
+    let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes any key");
+    mac.update(purpose.as_bytes());
+    mac.update(bytes);
+    mac.finalize().into_bytes().into()
+}
+
+/// The digests that a node sends even if it does not share.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(super) struct Credentials {
+    /// The bus secret that the node wants.
+    secret: Digest,
+    /// The `requirepass` that it wants.
+    password: Digest,
+    /// The shared values that it has applied. All zero if it does not share.
+    catalogue: Digest,
+    /// The logins of all users but `default`.
+    logins: Digest,
+}
+
+impl Credentials {
+    pub fn bytes(&self) -> Vec<u8> {
+        [self.secret, self.password, self.catalogue, self.logins].concat()
+    }
+}
+
+/// The digests of this node and of its peers.
 #[derive(Default)]
 pub struct Passwords {
+    /// The passwords of the default user.
     pub(super) own: Digest,
     pub(super) peers: BTreeMap<NodeId, Digest>,
+    pub(super) credentials: Credentials,
+    pub(super) peer_credentials: BTreeMap<NodeId, Credentials>,
 }
 
 impl Passwords {
@@ -21,10 +51,26 @@ impl Passwords {
         let mut words: Vec<&[u8]> = rules.split(|byte| *byte == b' ').collect();
         words.retain(|word| word.starts_with(b"#") || *word == b"nopass");
         words.sort_unstable();
-        let mut mac = Hmac::<Sha256>::new_from_slice(bus_secret).expect("HMAC takes any key");
-        mac.update(b"EagleDB passwords");
-        mac.update(&words.concat());
-        self.own = mac.finalize().into_bytes().into();
+        self.own = digest(bus_secret, "EagleDB passwords", &words.concat());
+    }
+
+    /// Takes the secrets of this node and the `requirepass` that it wants. `users` has a digest of the shared values and one of the users'
+    /// logins, if the node shares.
+    pub fn set_credentials(
+        &mut self,
+        keyring: &super::Keyring,
+        password: &[u8],
+        users: Option<[u64; 2]>,
+    ) {
+        let (wanted, proved) = (keyring.wanted().as_bytes(), keyring.proved().as_bytes());
+        let keyed = |number: u64| digest(wanted, "EagleDB users", &number.to_be_bytes());
+        let [catalogue, logins] = users.map(|it| it.map(keyed)).unwrap_or_default();
+        self.credentials = Credentials {
+            secret: digest(wanted, "EagleDB secret", b""),
+            password: digest(proved, "EagleDB requirepass", password),
+            catalogue,
+            logins,
+        };
     }
 
     pub(super) fn note(&mut self, sender: NodeId, body: &[u8]) {
@@ -33,13 +79,43 @@ impl Passwords {
         }
     }
 
-    /// Returns true if the node `id` has reported the same passwords and the same configured bus secret as this node has.
-    pub fn agree_at(&self, id: &NodeId) -> bool {
-        self.peers.get(id) == Some(&self.own)
+    pub(super) fn note_credentials(&mut self, sender: NodeId, body: &[u8]) {
+        if let &[secret, password, catalogue, logins, ..] = body.as_chunks().0 {
+            let credentials = Credentials {
+                secret,
+                password,
+                catalogue,
+                logins,
+            };
+            self.peer_credentials.insert(sender, credentials);
+        }
     }
 
-    /// False for a node that has sent no digest, as version 0.1.0 does not.
+    /// Whether the node `id` wants the bus secret that this node wants. Release 0.5.0 tells that only if its passwords are the same too.
+    pub fn wants_same_secret(&self, id: &NodeId) -> bool {
+        match self.peer_credentials.get(id) {
+            Some(theirs) => theirs.secret == self.credentials.secret,
+            None => self.peers.get(id) == Some(&self.own),
+        }
+    }
+
+    /// Whether the node `id` wants the `requirepass` that this node wants.
+    pub fn wants_same_password(&self, id: &NodeId) -> bool {
+        match self.peer_credentials.get(id) {
+            Some(theirs) => theirs.password == self.credentials.password,
+            None => self.peers.get(id) == Some(&self.own),
+        }
+    }
+
+    /// Whether the default user has other passwords at the node `id`. False for a node that has sent no digest, as version 0.1.0 does not.
     pub fn differ_at(&self, id: &NodeId) -> bool {
         self.peers.get(id).is_some_and(|digest| *digest != self.own)
+    }
+
+    /// Whether the node `id` admits other logins than this node, although it has the same shared values.
+    pub fn logins_differ_at(&self, id: &NodeId) -> bool {
+        let own = &self.credentials;
+        let theirs = self.peer_credentials.get(id);
+        theirs.is_some_and(|it| it.catalogue == own.catalogue && it.logins != own.logins)
     }
 }

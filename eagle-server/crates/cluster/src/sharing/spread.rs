@@ -7,6 +7,7 @@ use super::{Catalogue, Entry, Key, Version, wire};
 use crate::NodeId;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -44,8 +45,12 @@ pub enum Contact {
 pub struct Spread {
     subject: Subject,
     catalogue: Catalogue,
-    /// For indexes, which may be many, the sum of the hashes of the entries. Otherwise the hash of all entries.
-    digest: u64,
+    /// The digest of indexes: the sum of the hashes of the entries.
+    sum: u64,
+    /// The digest of other values: the hash of all entries. It is computed when it is needed, and not for each change.
+    hash: OnceLock<u64>,
+    /// The length of all entries.
+    bytes: usize,
     /// The dropped indexes, the oldest first.
     drops: BTreeSet<(Version, Key)>,
     contacts: BTreeMap<NodeId, (Contact, Instant)>,
@@ -53,15 +58,10 @@ pub struct Spread {
 
 impl Spread {
     pub fn new(subject: Subject) -> Spread {
-        let mut spread = Spread {
+        Spread {
             subject,
             ..Spread::default()
-        };
-        // Released versions give an empty catalogue of indexes the digest 0.
-        if subject == Subject::Values {
-            spread.update_digest();
         }
-        spread
     }
 
     pub fn catalogue(&self) -> &Catalogue {
@@ -70,12 +70,33 @@ impl Spread {
 
     /// Equal for equal catalogues.
     pub fn digest(&self) -> u64 {
-        self.digest
+        match self.subject {
+            Subject::Values => *self.hash.get_or_init(|| xxh3_64(&self.entries())),
+            Subject::Indexes => self.sum,
+        }
+    }
+
+    /// The entries that `changes` at this node, `origin`, would make, and the length that all entries would then have.
+    pub(super) fn draft(
+        &self,
+        changes: Vec<Change>,
+        origin: NodeId,
+        now_ms: u64,
+    ) -> (Catalogue, usize) {
+        let (mut new, mut bytes) = (Catalogue::default(), self.bytes);
+        for (key, value) in changes {
+            if let Some(present) = self.catalogue.get(&key) {
+                new.merge(&key, present);
+            }
+            bytes -= new.get(&key).map_or(0, |it| wire::entry_bytes(&key, it));
+            bytes += wire::entry_bytes(&key, &new.change(key.clone(), value, origin, now_ms));
+        }
+        (new, bytes)
     }
 
     /// Whether a node with this digest has the same entries. Released versions give indexes the hash of all entries.
     pub fn has_digest(&self, digest: u64) -> bool {
-        digest == self.digest || digest == xxh3_64(&self.entries())
+        digest == self.digest() || digest == xxh3_64(&self.entries())
     }
 
     /// All entries, encoded.
@@ -92,7 +113,7 @@ impl Spread {
             self.count(&key, former.as_ref(), Some(&entry));
             new.merge(&key, &entry);
         }
-        self.update_digest();
+        self.forget_old_drops();
         new
     }
 
@@ -107,14 +128,17 @@ impl Spread {
             }
         }
         if !taken.is_empty() {
-            self.update_digest();
+            self.forget_old_drops();
         }
         taken
     }
 
-    /// Keeps the digest and the drops of indexes up to date, when an entry is replaced.
+    /// Keeps the length, the digest and the drops of indexes up to date, when an entry is replaced.
     fn count(&mut self, key: &Key, former: Option<&Entry>, new: Option<&Entry>) {
+        let bytes = |entry: Option<&Entry>| entry.map_or(0, |it| wire::entry_bytes(key, it));
+        self.bytes = self.bytes + bytes(new) - bytes(former);
         if self.subject != Subject::Indexes {
+            self.hash.take();
             return;
         }
         let hash = |entry: &Entry| {
@@ -127,14 +151,11 @@ impl Spread {
             self.drops.remove(&drop);
         }
         self.drops.extend(new.and_then(as_drop));
-        let others = self.digest.wrapping_sub(former.map_or(0, hash));
-        self.digest = others.wrapping_add(new.map_or(0, hash));
+        let others = self.sum.wrapping_sub(former.map_or(0, hash));
+        self.sum = others.wrapping_add(new.map_or(0, hash));
     }
 
-    fn update_digest(&mut self) {
-        if self.subject == Subject::Values {
-            self.digest = xxh3_64(&self.entries());
-        }
+    fn forget_old_drops(&mut self) {
         while self.drops.len() > DROPS_MAX
             && let Some((_, key)) = self.drops.pop_first()
         {
@@ -158,14 +179,14 @@ impl Spread {
 
     /// Whether a node has reported the entries that this one has.
     pub fn agrees(&self, id: &NodeId) -> bool {
-        matches!(self.contact(id), Some((Contact::Digest(digest), _)) if digest == self.digest)
+        matches!(self.contact(id), Some((Contact::Digest(digest), _)) if digest == self.digest())
     }
 
     /// Whether to exchange entries with a node. In a cluster that has never had an index, no node asks for indexes.
     pub fn is_due(&self, id: &NodeId, now: Instant) -> bool {
         match self.contact(id) {
             contact if self.subject == Subject::Values => contact.is_some() && !self.agrees(id),
-            _ if self.digest == 0 => false,
+            _ if self.sum == 0 => false,
             None => true,
             Some((Contact::Foreign, at)) => now >= at + ANSWER_AGE_MAX,
             Some((_, at)) if self.agrees(id) => now >= at + ANSWER_AGE_MAX,

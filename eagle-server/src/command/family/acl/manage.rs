@@ -6,7 +6,7 @@ use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError, subcommand_syntax};
 use crate::command::request::spec::{Command, Docs};
 use crate::command::service::sharing::{
-    Recorder, apply_values, is_hearing_too_much, note_read, note_written,
+    Recorder, apply_loaded_users, apply_values, is_hearing_too_much, save_users,
 };
 use crate::node::Node;
 use bytes::Bytes;
@@ -223,14 +223,8 @@ fn load(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let outcome = node
         .acl
         .load_and_tell(file, new_users_hear_all(cx), changed);
-    if let Some(state) = &mut shared {
-        if outcome.is_ok() {
-            note_read(node, state, &[Kind::User]);
-        }
-        // After loading the ACL file, apply the cluster-wide users again. They override the users in the file, unless a user was edited in
-        // the file.
-        state.applied.retain(|key, _| key.0 != Kind::User);
-        kills_itself |= apply_values(node, state, Some(own));
+    if outcome.is_ok() {
+        kills_itself |= apply_loaded_users(node, shared.as_deref_mut(), file, own);
     }
     node.blocked.rights_changed.notify_waiters();
     cx.session.closing |= kills_itself;
@@ -264,12 +258,11 @@ fn save(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     if file.is_empty() {
         return Err(no_file(cx));
     }
-    if let Err(error) = cx.node.acl.save(file) {
+    if let Err(error) = save_users(cx.node, file) {
         tracing::warn!("Writing ACL file for ACL SAVE: {error}");
         return Err(CommandError::new(
             "ERR There was an error trying to save the ACLs. Please check the server logs for more information",
         ));
     }
-    note_written(cx.node, &[Kind::User]);
     cx.reply_ok()
 }

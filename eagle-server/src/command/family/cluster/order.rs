@@ -325,7 +325,7 @@ fn reset(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
     if cluster.topology().nodes().count() == 1 && cluster.topology().serving().is_empty() {
         // The shared values of the old cluster must not reach the next one.
-        eagle_cluster::sharing::lock(cluster).clear();
+        crate::command::service::sharing::leave(cx.node, cluster);
         if let Err(error) = crate::command::family::search::leave_cluster(cx) {
             tracing::warn!(
                 "CLUSTER RESET has not removed the search indexes: {}",

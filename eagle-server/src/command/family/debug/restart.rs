@@ -1,9 +1,9 @@
 //! DEBUG RESTART: the program starts again in the same process, with which test suites keep track of their servers.
 
-use super::rewrite_file;
 use crate::command::request::args::parse_integer;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::CommandError;
+use crate::command::service::sharing;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::Duration;
@@ -18,9 +18,7 @@ pub(super) fn restart(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
         return Err(failed(&"it has no configuration file"));
     };
     // The file then also has the options of the command line, with absolute paths.
-    rewrite_file(cx, false)
-        .transpose()
-        .map_err(|error| failed(&error))?;
+    sharing::rewrite(cx.node, file, false, false).map_err(|error| failed(&error))?;
     let program = std::env::current_exe().map_err(|error| failed(&error))?;
     if let Some(cluster) = &cx.node.cluster {
         cluster.keep_changes();

@@ -1,211 +1,310 @@
-//! Detects edits of this node's own configuration and ACL files. Such an edit takes precedence over an older value that the cluster shares.
-//!
-//! The node stores a digest of each user and setting as last read from its files. If a start or ACL LOAD finds a different value, the file
-//! was edited.
-//!
-//! An edited user is sent to all nodes at once, as after ACL SETUSER or DELUSER. An edited setting or password applies only to this node,
-//! as after CONFIG SET. The reason is that other nodes could no longer log in if they got a new password before their own files were
-//! edited.
+//! Tells [`Edits`] when this node reads or writes its configuration and ACL files, stores it, and puts its decisions in force.
 
-use super::values::is_on;
+use super::values::{apply_user, is_on};
+use super::{differences, secret, texts};
 use crate::node::{Node, unix_ms};
+use crate::session::ClientInfo;
 use bytes::Bytes;
-use eagle_base::config::directive;
-use eagle_base::config::topic::sharing::why_per_node;
+use eagle_base::config::{Caller, directive};
 use eagle_base::log::user_data;
-use eagle_cluster::NodeId;
-use eagle_cluster::sharing::{self, Catalogue, Entry, Key, Kind, State, Version, file};
-use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::fs::MetadataExt;
+use eagle_cluster::Cluster;
+use eagle_cluster::sharing::edits::{DEFAULT_USER, Edits, Occasion, PASSWORD, Reading, Values};
+use eagle_cluster::sharing::{self, Catalogue, Key, Kind, State, file};
+use parking_lot::MutexGuard;
+use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
-
-pub(super) const DEFAULT_USER: &[u8] = b"default";
-const PASSWORD: &str = "requirepass";
 
 fn path(node: &Node) -> PathBuf {
     let config = node.config.load();
     Path::new(&config.process.dir).join(format!("{}.edits", config.cluster.cluster_config_file))
 }
 
-fn my_id(node: &Node) -> Option<NodeId> {
-    let topology = node.cluster.as_ref()?.topology();
-    Some(topology.node(topology.myself()).id)
+/// Whether the node remembers its files: if it shares, or if its bus secret follows its password.
+fn are_tracked(node: &Node) -> bool {
+    node.cluster.is_some() && (is_on(node) || secret::follows_password(node))
 }
 
-pub(super) fn password_key() -> Key {
-    (Kind::Setting, Bytes::from_static(PASSWORD.as_bytes()))
+fn tracked(node: &Node) -> Option<MutexGuard<'_, State>> {
+    let cluster = node.cluster.as_deref().filter(|_| are_tracked(node));
+    cluster.map(sharing::lock)
 }
 
-pub(super) fn is_password(word: &[u8]) -> bool {
-    word.starts_with(b"#") || word == b"nopass"
+fn has_acl_file(node: &Node) -> bool {
+    !node.config.load().security.aclfile.is_empty()
 }
 
-/// Returns true if the user or setting `key` was edited in this node's files after the cluster-wide change `version` was made.
-pub(super) fn is_later(state: &State, key: &Key, version: Version) -> bool {
-    (state.own_files.get(key)).is_some_and(|edit| edit.version.time_ms > version.time_ms)
-}
-
-/// Returns a digest of each current user or setting, depending on `kind`. Default values are left out, because they differ between releases
-/// and machines.
-fn digests(node: &Node, kind: Kind) -> BTreeMap<Key, Bytes> {
-    let digest = |name: &[u8], value: &[u8]| {
-        let digest = Bytes::copy_from_slice(&xxh3_64(value).to_be_bytes());
-        ((kind, Bytes::copy_from_slice(name)), digest)
-    };
-    let settings = node.config.settings();
-    let security = &settings.config.security;
-    if kind == Kind::User {
-        let has_requirepass = security.aclfile.is_empty()
-            && (node
-                .acl
-                .authenticate(DEFAULT_USER, security.requirepass.as_bytes()))
-            .is_some();
-        let of_user = |name: &[u8]| {
-            let rules = node.acl.rules_of(name).unwrap_or_default();
-            let mut words = Vec::from_iter(rules.split(|byte| *byte == b' '));
-            // Leave the default user's password out of this digest, because `requirepass` has a digest of its own. Otherwise editing
-            // `requirepass` would count as editing the user, and would replace the user's cluster-wide rules.
-            words.retain(|word| !(has_requirepass && name == DEFAULT_USER && is_password(word)));
-            words.retain(|word| !word.ends_with(b"sanitize-payload"));
-            words.sort_unstable();
-            digest(name, &words.join(&b' '))
-        };
-        return node
-            .acl
-            .all()
-            .iter()
-            .map(|user| of_user(user.name()))
-            .collect();
+fn store(node: &Node, state: &State) {
+    let path = path(node);
+    if let Err(error) = state.edits.store(&path) {
+        tracing::warn!("Can't write {}: {error}", path.display());
     }
-    let implied = settings.implied();
-    let rows = directive::all().filter(|row| match row.name {
-        PASSWORD | "masterauth" => true,
-        _ => why_per_node(row).is_none() && !settings.is_same(row, &implied),
-    });
-    rows.map(|row| digest(row.name.as_bytes(), &settings.show(row)))
-        .collect()
 }
 
-/// Stores the current digests of all users or all settings, depending on `kind`. Returns the keys whose digest has changed. `time_of`
-/// returns the time to record for each such edit.
-fn note(
+/// Loads the stored memory. Returns the record of release 0.5.0, if that is what the file has.
+pub(super) fn open(node: &Node, state: &mut State) -> Option<Catalogue> {
+    let path = path(node);
+    let bytes = std::fs::read(&path).unwrap_or_default();
+    if let Some(edits) = Edits::of_file(&bytes) {
+        state.edits = edits;
+        return None;
+    }
+    let warn = |_: &String| {
+        let path = path.display();
+        tracing::warn!("{path} cannot be read, so shared values win over this node's files");
+    };
+    file::read(&path, "values").inspect_err(warn).ok()
+}
+
+fn values(node: &Node) -> Values {
+    let users = node.acl.all();
+    let users = users.iter().filter_map(|user| {
+        let key = (Kind::User, Bytes::copy_from_slice(user.name()));
+        Some((key, node.acl.rules_of(user.name())?.into()))
+    });
+    let password = Bytes::copy_from_slice(node.config.load().security.requirepass.as_bytes());
+    users.chain([(PASSWORD, password)]).collect()
+}
+
+fn with_reading<T>(
+    node: &Node,
+    kind: Kind,
+    values: &Values,
+    now_ms: u64,
+    work: impl FnOnce(&Reading) -> T,
+) -> T {
+    let (known, is_acl_file) = (texts::known(), kind == Kind::User && has_acl_file(node));
+    work(&Reading {
+        kind,
+        texts: match is_acl_file {
+            true => &known.acl_file,
+            false => &known.configuration,
+        },
+        is_acl_file,
+        values,
+        now_ms,
+    })
+}
+
+fn read(
     node: &Node,
     state: &mut State,
     kind: Kind,
-    time_of: impl Fn(&State, &Key) -> u64,
-) -> Vec<Key> {
-    let (Some(origin), mut now) = (my_id(node), digests(node, kind)) else {
-        return Vec::new();
+    values: &Values,
+    occasion: Occasion,
+    now_ms: u64,
+) {
+    let serves = |cluster: &Arc<Cluster>| !cluster.topology().serving().is_empty();
+    let occasion = match node.cluster.as_ref().is_some_and(serves) {
+        true => occasion,
+        false => Occasion::Newcomer,
     };
-    let known = state.own_files.iter().map(|(key, _)| key.clone());
-    let is_first = !state.own_files.iter().any(|(key, _)| key.0 == kind);
-    let keys = BTreeSet::from_iter(known.chain(now.keys().cloned()));
-    let (mut next, mut edited) = (Catalogue::default(), Vec::new());
-    for key in keys {
-        let (old, value) = (state.own_files.get(&key), now.remove(&key));
-        let entry = match old {
-            Some(old) if key.0 != kind || old.value == value => old.clone(),
-            _ => {
-                let time_ms = if is_first { 0 } else { time_of(state, &key) };
-                edited.push(key.clone());
-                let version = Version { time_ms, origin };
-                Entry { version, value }
-            }
-        };
-        next.merge(&key, &entry);
-    }
-    state.own_files = next;
-    let path = path(node);
-    if !edited.is_empty()
-        && let Err(error) = file::write(&path, &sharing::entries(&state.own_files))
-    {
-        tracing::warn!("Can't write {}: {error}", path.display());
-    }
-    edited
-}
-
-fn modified_ms(path: &Path) -> Option<u64> {
-    let file = path.metadata().ok()?;
-    u64::try_from(file.mtime() * 1000 + file.mtime_nsec() / 1_000_000).ok()
-}
-
-/// Loads the stored digests of this node's users and settings from their file.
-pub(super) fn open(node: &Node, state: &mut State) {
-    state.own_files = file::read(&path(node), "values").unwrap_or_else(|_| {
-        tracing::warn!(
-            "{} cannot be read, so shared values win over this node's files",
-            path(node).display()
-        );
-        Catalogue::default()
+    let (edits, catalogue) = state.edits_and_catalogue();
+    let changed = with_reading(node, kind, values, now_ms, |it| {
+        edits.read(it, occasion, catalogue)
     });
-}
-
-/// Detects which users or settings (`kinds`) were edited in this node's files. Call this right after they were read from the files, and
-/// before the shared values are applied.
-pub(in crate::command) fn note_read(node: &Node, state: &mut State, kinds: &[Kind]) {
-    let Some(myself) = my_id(node).filter(|_| is_on(node)) else {
-        return;
-    };
-    let (config, now_ms) = (node.config.snapshot(), unix_ms());
-    let noted_ms = modified_ms(&path(node));
-    for &kind in kinds {
-        let source = match kind == Kind::User && !config.security.aclfile.is_empty() {
-            true => Some(Path::new(&config.security.aclfile)),
-            false => node.config_file.as_deref(),
+    for key in changed {
+        let Some(shared) = catalogue.get(&key) else {
+            continue;
         };
-        // Take the file's modification time as the time of the edit, unless the file is older than the stored digests. In that case the
-        // change came from an included file, the command line or the environment, and counts as made now.
-        let time_ms = source
-            .and_then(modified_ms)
-            .filter(|ms| Some(*ms) > noted_ms);
-        let time_ms = time_ms.map_or(now_ms, |ms| ms.min(now_ms));
-        // Give an edit a later time than the value that it replaces. The file's modification time may be too early, because the file
-        // system's clock is coarse.
-        let time_of = |state: &State, key: &Key| {
-            let replaced = state.own_files.get(key);
-            replaced.map_or(time_ms, |old| time_ms.max(old.version.time_ms + 1))
-        };
-        let mut changes = Vec::new();
-        for key in note(node, state, kind, time_of) {
-            let shared = state.catalogue().get(&key);
-            if !shared.is_some_and(|shared| is_later(state, &key, shared.version)) {
-                continue;
-            }
-            tracing::warn!(
-                "The {} '{}' was changed in this node's configuration after it was shared, so that change wins",
-                kind.word(),
-                user_data(key.1.escape_ascii())
-            );
-            if kind == Kind::User && key.1 != DEFAULT_USER {
-                let rules = node.acl.rules_of(&key.1).map(Bytes::from);
-                changes.push((key, rules));
-            }
-        }
-        if let Err(error) = state.record_at(myself, changes, time_ms) {
-            tracing::warn!("The changed users are not shared: {error}");
+        let (kind, name) = (kind.word(), user_data(key.1.escape_ascii()));
+        match edits.is_later(&key, shared.version) {
+            true => tracing::warn!(
+                "The {kind} '{name}' was changed in this node's configuration after it was shared, so that change wins"
+            ),
+            false => tracing::warn!(
+                "This node's configuration has an older state of the {kind} '{name}', so the shared value stays in force"
+            ),
         }
     }
 }
 
-/// Updates the stored digests after the users or settings (`kinds`) were written to this node's files. Otherwise the shared values that
-/// were written there would later be mistaken for edits.
-pub(in crate::command) fn note_written(node: &Node, kinds: &[Kind]) {
-    let Some(cluster) = node.cluster.as_ref().filter(|_| is_on(node)) else {
-        return;
-    };
-    let mut state = sharing::lock(cluster);
-    let time_of = |state: &State, key: &Key| {
-        let key = match *key == password_key() {
-            true => (Kind::User, Bytes::from_static(DEFAULT_USER)),
-            false => key.clone(),
-        };
-        match super::differences::own_value(node, state, &key) {
-            Some(_) => unix_ms(),
-            None => 0,
+/// Gives users their last rules, where an old line would bring back a password.
+fn hold_users(
+    node: &Node,
+    state: &mut State,
+    values: &Values,
+    end: &mut impl FnMut(&Arc<ClientInfo>),
+) {
+    if !is_on(node) {
+        state.edits.release(values);
+    }
+    for ((_, name), rules, _) in state.edits.held() {
+        if let Err(why) = apply_user(node, name, rules.map(|rules| &rules[..]), end) {
+            let text = format!("'{}': {why}", name.escape_ascii());
+            tracing::warn!(
+                "Can't restore the last rules of the user {}",
+                user_data(text)
+            );
         }
+    }
+}
+
+/// Decides on the files that the node has started with. Call this before the shared values are applied.
+pub(super) fn start(node: &Node, state: &mut State, recorded: Option<Catalogue>) {
+    if !are_tracked(node) {
+        return;
+    }
+    let (values, now_ms) = (values(node), unix_ms());
+    for kind in [Kind::User, Kind::Setting] {
+        read(node, state, kind, &values, Occasion::Start, now_ms);
+    }
+    if let Some(recorded) = recorded {
+        // The digest of a user depended on the dialect, so only a missing user is certain.
+        let settings = node.config.settings();
+        let is_changed = |key: &Key, digest: &[u8]| match directive::find(&key.1) {
+            _ if key.0 == Kind::User => !values.contains_key(key),
+            row => row.is_some_and(|row| xxh3_64(&settings.show(row)).to_be_bytes() != digest),
+        };
+        state.edits.take_over(&recorded, is_changed, now_ms);
+    }
+    let password = state.edits.password().cloned().unwrap_or_default();
+    if password != values[&PASSWORD] {
+        tracing::warn!(
+            "This node's configuration has an outdated `requirepass`, so the node keeps the later one. Write that into the configuration"
+        );
+        set_password(node, &password);
+        // The files have the say on the default user, unless its password wins below.
+        let _ = apply_user(
+            node,
+            &DEFAULT_USER.1,
+            Some(&values[&DEFAULT_USER]),
+            &mut |_| (),
+        );
+    }
+    hold_users(node, state, &values, &mut |_| ());
+    let has_it = || {
+        let user = node.acl.authenticate(&DEFAULT_USER.1, &password);
+        user.is_some_and(|user| user.is_open() == password.is_empty())
     };
+    if state.edits.password_wins(None, has_acl_file(node))
+        && (password != values[&PASSWORD] || !has_it())
+    {
+        node.acl.set_default_password(&password);
+    }
+    store(node, state);
+}
+
+fn set_password(node: &Node, password: &[u8]) {
+    let pair = (&PASSWORD.1[..], password);
+    if let Err(error) = node.config.set_many(&[pair], Caller::default()) {
+        tracing::warn!("Can't set requirepass: {error}");
+    }
+}
+
+/// Call this when ACL LOAD has replaced the users, and before the shared values are applied again.
+pub(super) fn note_loaded(node: &Node, state: &mut State, end: &mut impl FnMut(&Arc<ClientInfo>)) {
+    if are_tracked(node) {
+        let values = values(node);
+        read(
+            node,
+            state,
+            Kind::User,
+            &values,
+            Occasion::Command,
+            unix_ms(),
+        );
+        hold_users(node, state, &values, end);
+        if state.edits.password_wins(None, true) {
+            node.acl.set_default_password(&values[&PASSWORD]);
+        }
+        store(node, state);
+    }
+}
+
+/// Forgets the shared values and this node's own changes, when it leaves its cluster.
+pub(in crate::command) fn leave(node: &Node, cluster: &Cluster) {
+    let mut state = sharing::lock(cluster);
+    state.clear();
+    if are_tracked(node) {
+        store(node, &state);
+    }
+}
+
+/// Call this after CONFIG SET `requirepass`.
+pub(in crate::command) fn note_password(node: &Node) {
+    if let Some(mut state) = tracked(node) {
+        note_present_password(node, &mut state);
+    }
+}
+
+fn note_present_password(node: &Node, state: &mut State) {
+    let (edits, catalogue) = state.edits_and_catalogue();
+    let password = &node.config.load().security.requirepass;
+    edits.set_password(password.as_bytes(), unix_ms(), catalogue);
+    store(node, state);
+}
+
+/// Call this while all running nodes want the `requirepass` that this node wants.
+pub(super) fn agree_on_password(node: &Node, state: &mut State) {
+    if let Some(password) = state.edits.wished_password() {
+        tracing::warn!(
+            "All running nodes ask for an earlier `requirepass`, so it is in force again"
+        );
+        set_password(node, password);
+        note_present_password(node, state);
+    } else if state.edits.forget_former_passwords() {
+        store(node, state);
+    }
+}
+
+/// The passwords that this node had before the present one, if other nodes may still have them.
+pub(in crate::command) fn former_passwords(node: &Node) -> Vec<Bytes> {
+    tracked(node).map_or_else(Vec::new, |state| state.edits.former_passwords().to_vec())
+}
+
+fn note_written(node: &Node, state: &mut State, kinds: &[Kind]) {
+    let settings = state.catalogue().of_kind(Kind::Setting).map(|(key, _)| key);
+    let own = settings.filter(|key| differences::own_value(node, state, key).is_some());
+    let (own, values) = (Vec::from_iter(own.cloned()), values(node));
     for &kind in kinds {
-        note(node, &mut state, kind, time_of);
+        with_reading(node, kind, &values, unix_ms(), |reading| {
+            state.edits.written(reading, |key| own.contains(key));
+        });
+    }
+    store(node, state);
+}
+
+/// ACL SAVE.
+pub(in crate::command) fn save_users(node: &Node, file: &str) -> io::Result<()> {
+    let mut state = tracked(node);
+    node.acl.save(file)?;
+    texts::note_acl_file(file);
+    if let Some(state) = &mut state {
+        note_written(node, state, &[Kind::User]);
+    }
+    Ok(())
+}
+
+/// CONFIG REWRITE. `keeps_options` is false if the next start will lack the command line. Fails after the file is written if a change of a
+/// user would not survive a restart.
+pub(in crate::command) fn rewrite(
+    node: &Node,
+    file: &Path,
+    forces_all: bool,
+    keeps_options: bool,
+) -> io::Result<()> {
+    let mut state = tracked(node);
+    let mut unsaved = texts::rewrite(node, file, forces_all, keeps_options)?;
+    if let Some(state) = &mut state {
+        let kinds: &[Kind] = match has_acl_file(node) {
+            true => &[Kind::Setting],
+            false => &[Kind::User, Kind::Setting],
+        };
+        note_written(node, state, kinds);
+        unsaved.retain(|(name, _)| {
+            let key = (Kind::User, Bytes::copy_from_slice(name));
+            let is_shared = is_on(node) && state.catalogue().get(&key).is_some();
+            let is_kept = key == DEFAULT_USER && state.edits.password_wins(None, false);
+            !(is_shared || is_kept || state.edits.held().any(|(held, ..)| *held == key))
+        });
+    }
+    match unsaved.first() {
+        Some((name, text)) => Err(io::Error::other(format!(
+            "all is saved but the change of the user '{}', because {text} defines that user. Change it there",
+            name.escape_ascii()
+        ))),
+        None => Ok(()),
     }
 }

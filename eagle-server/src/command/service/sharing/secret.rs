@@ -1,31 +1,21 @@
-//! Changes the secret of the cluster bus without breaking links. A preset derives that secret from the password, and the nodes get a new
-//! password one at a time. A node authenticates with (*proves*) one secret, but can accept a second one from its peers. Each node goes
-//! through these steps:
-//!
-//! ```text
-//!                                            proves   also accepts
-//!   the password changes here                old      new
-//!   all running nodes have the new one       new      old
-//!   no peer proves the old secret any more   new
-//! ```
-//!
-//! The node saves the secret that it authenticates with in a file. So if it restarts with the new password, it still uses the old secret,
-//! as in the first step.
+//! Keeps the secrets of the cluster bus in step with the configuration and with the other nodes, by the rules of [`Keyring`]. A preset
+//! derives the secret from the password. The node saves its secrets in a file, so that a change goes on after a restart.
 
-use super::edits::DEFAULT_USER;
-use super::peers;
+use super::{peers, texts};
 use crate::command::service::foreign_nodes;
 use crate::node::Node;
+use eagle_base::clock::steady_ms;
 use eagle_base::config::Settings;
 use eagle_base::config::kind::Secret;
-use eagle_base::config::topic::bus_secret::BusSecret;
+use eagle_base::config::topic::preset::Preset;
 use eagle_base::whole_file::{Draft, sync_folder};
-use eagle_cluster::bus::secret;
-use eagle_cluster::{Cluster, sharing};
+use eagle_cluster::Cluster;
+use eagle_cluster::bus::secret::{self, Secrets};
+use eagle_cluster::sharing::edits::DEFAULT_USER;
+use eagle_cluster::sharing::{self, Keyring};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 const DIRECTIVES: &[&str] = &[
     "requirepass",
@@ -34,17 +24,15 @@ const DIRECTIVES: &[&str] = &[
     "cluster-bus-secret-required",
 ];
 
-/// After a node has switched to the new bus secret, it still accepts the old one for at least this long. A peer that connects just then may
-/// still use the old secret.
-const OVERLAP: Duration = Duration::from_secs(5);
-
-/// When peers have rejected this node's old bus secret this many times, the node concludes that they have switched to the new secret
-/// without it.
+/// When peers have rejected this node's proof this many times, the node concludes that they have changed the secret without it.
 const REJECTIONS_MAX: u64 = 10;
 
-/// Applies the bus secrets now, and again whenever the configuration changes. Call this before the first bus link is opened.
-pub(crate) fn start(node: &Arc<Node>) {
-    node.config.on_apply_added(&["requirepass"], |change| {
+/// Makes the defaults that a preset derives from `requirepass` follow CONFIG SET.
+pub(crate) fn follow_password(node: &Arc<Node>) {
+    let is_named = |name| texts::known().configuration.names(name);
+    let named = ["cluster-bus-secret", "cluster-sharing"].map(is_named);
+    node.services().bus_secrets.lock().is_named = named[0];
+    node.config.on_apply_added(&["requirepass"], move |change| {
         let is_set = |name: &str| change.directives.iter().any(|it| it.name == name);
         let (old, new) = (change.old, &mut *change.new);
         let (before, after) = (old.implied(), new.implied());
@@ -52,34 +40,41 @@ pub(crate) fn start(node: &Arc<Node>) {
         if !is_set("masterauth") && masterauth(old) == masterauth(&before) {
             new.config.replication.masterauth = masterauth(&after);
         }
-        let is_derived = !secret_of(old).is_empty() && secret_of(old) == secret_of(&before);
-        if !is_set("cluster-bus-secret") && is_derived && !secret_of(&after).is_empty() {
-            new.added.bus_secret.cluster_bus_secret = secret_of(&after).clone();
+        let must_stay =
+            secret_of(&after).is_empty() && new.added.bus_secret.cluster_bus_port_protected_mode;
+        if is_set("cluster-bus-secret") || !is_derived(old, named[0]) || must_stay {
+            return Ok(());
+        }
+        new.added.bus_secret.cluster_bus_secret = secret_of(&after).clone();
+        let shares = |settings: &Settings| settings.added.sharing.cluster_sharing;
+        if !named[1] && !is_set("cluster-sharing") && shares(old) == shares(&before) {
+            new.added.sharing.cluster_sharing = shares(&new.implied());
         }
         Ok(())
     });
-    let Some(cluster) = &node.cluster else {
-        return;
-    };
+}
+
+/// Applies the bus secrets now, and again whenever the configuration changes. Call this before the first bus link is opened.
+pub(super) fn start(node: &Arc<Node>, cluster: &Cluster) {
     let settings = node.config.settings();
-    let stored = std::fs::read(file(&settings)).unwrap_or_default();
-    node.services().bus_secrets.lock().proved = stored[..].into();
+    let stored = std::fs::read(file(&settings)).ok();
+    let stored = stored.and_then(|bytes| Keyring::of_stored(&bytes));
+    let keyring = stored.unwrap_or_else(|| Keyring::new(secret_of(&settings).clone()));
+    node.services().bus_secrets.lock().keyring = keyring;
     apply(node, cluster, &settings, false);
     let weak = Arc::downgrade(node);
     node.config.on_apply_added(DIRECTIVES, move |change| {
         if let Some(node) = weak.upgrade()
             && let Some(cluster) = &node.cluster
         {
-            let is_set = change
-                .directives
-                .iter()
-                .any(|it| it.name == "cluster-bus-secret");
-            apply(
-                &node,
-                cluster,
-                change.new,
-                is_set && !is_derived(change.new),
-            );
+            let mut names = change.directives.iter().map(|it| it.name);
+            let is_set = names.any(|name| name == "cluster-bus-secret");
+            if is_set {
+                node.services().bus_secrets.lock().is_named = true;
+            }
+            let switches = is_set && !is_derived(change.new, true);
+            apply(&node, cluster, change.new, switches);
+            node.wake_background();
         }
         Ok(())
     });
@@ -89,22 +84,33 @@ fn secret_of(settings: &Settings) -> &Secret {
     &settings.added.bus_secret.cluster_bus_secret
 }
 
-fn is_derived(settings: &Settings) -> bool {
-    !secret_of(settings).is_empty() && secret_of(settings) == secret_of(&settings.implied())
+/// Whether the bus secret is what a preset makes of the password. Without a password that is none, unless the directive `is_named`.
+fn is_derived(settings: &Settings, is_named: bool) -> bool {
+    settings.added.preset.preset != Preset::None
+        && settings.config.cluster.cluster_enabled
+        && !(is_named && secret_of(settings).is_empty())
+        && secret_of(settings) == secret_of(&settings.implied())
+}
+
+pub(super) fn follows_password(node: &Node) -> bool {
+    let is_named = node.services().bus_secrets.lock().is_named;
+    node.config.added().load().preset.preset != Preset::None
+        && is_derived(&node.config.settings(), is_named)
+}
+
+pub(super) fn keyring(node: &Node) -> Keyring {
+    node.services().bus_secrets.lock().keyring.clone()
 }
 
 /// Returns true if the bus secret is derived from a password that the user `default` no longer has. That old password still gives access to
 /// the cluster bus.
 pub(super) fn is_of_former_password(node: &Node) -> bool {
-    let rules = node.acl.rules_of(DEFAULT_USER).unwrap_or_default();
-    let is_enabled = rules.split(|byte| *byte == b' ').any(|word| word == b"on");
     let password = node.config.load().security.requirepass.clone();
-    let is_refused = || {
-        node.acl
-            .authenticate(DEFAULT_USER, password.as_bytes())
-            .is_none()
-    };
-    is_enabled && is_refused() && is_derived(&node.config.settings())
+    let user = node.acl.authenticate(&DEFAULT_USER.1, password.as_bytes());
+    user.is_none()
+        && !password.is_empty()
+        && node.acl.default_user().user().is_enabled()
+        && follows_password(node)
 }
 
 fn file(settings: &Settings) -> PathBuf {
@@ -112,8 +118,7 @@ fn file(settings: &Settings) -> PathBuf {
     Path::new(&config.process.dir).join(format!("{}.secret", config.cluster.cluster_config_file))
 }
 
-/// Passes the current secrets to the cluster bus. If `switches` is true, the node authenticates with the configured secret from now on,
-/// instead of its old one.
+/// Passes the current secrets to the cluster bus. If `switches` is true, the node uses only the configured secret from now on.
 pub(in crate::command) fn apply(
     node: &Node,
     cluster: &Cluster,
@@ -121,26 +126,28 @@ pub(in crate::command) fn apply(
     switches: bool,
 ) {
     let configured = &settings.added.bus_secret;
-    let wanted = &configured.cluster_bus_secret;
-    let mut secrets = node.services().bus_secrets.lock();
-    let is_rotated_by_hand = !configured.cluster_bus_second_secret.is_empty();
-    if switches || is_rotated_by_hand || wanted.is_empty() || secrets.proved.is_empty() {
-        secrets.proved = wanted.clone();
+    let (wanted, second) = (secret_of(settings), &configured.cluster_bus_second_secret);
+    let mut held = node.services().bus_secrets.lock();
+    let is_derived = is_derived(settings, held.is_named);
+    let keyring = &mut held.keyring;
+    // A secret that somebody has named is turned on and off by `cluster-bus-secret-required`.
+    let is_toggled = !is_derived && (wanted.is_empty() || keyring.is_open());
+    let is_alone = cluster.topology().nodes().count() == 1;
+    match switches || is_toggled || is_alone || !second.is_empty() {
+        true => *keyring = Keyring::new(wanted.clone()),
+        false => keyring.want(wanted),
     }
-    let is_waiting = secrets.proved != *wanted;
-    let second = match &secrets.former {
-        _ if is_waiting => wanted,
-        Some((former, _)) if !is_rotated_by_hand => former,
-        _ => &configured.cluster_bus_second_secret,
+    let secrets = Secrets {
+        proved: keyring.proved().clone(),
+        others: keyring.accepted().iter().chain([second]).cloned().collect(),
+        is_required: configured.cluster_bus_secret_required
+            && !keyring.is_open()
+            && !foreign_nodes::are_admitted(node),
     };
-    let mut in_force: BusSecret = configured.clone();
-    in_force.cluster_bus_secret = secrets.proved.clone();
-    in_force.cluster_bus_second_secret = second.clone();
-    in_force.cluster_bus_secret_required &= !foreign_nodes::are_admitted(node);
-    secret::apply(cluster, &in_force);
+    secret::apply(cluster, &secrets);
     let path = file(settings);
-    let stored = (is_waiting || is_derived(settings)).then_some(&secrets.proved);
-    if let Err(error) = store(&path, stored) {
+    let stored = (keyring.is_changing() || is_derived).then(|| keyring.stored());
+    if let Err(error) = store(&path, stored.as_ref()) {
         tracing::warn!(
             "Can't write {}: {error}. After a restart with another password, this node may not be able to join",
             path.display()
@@ -162,58 +169,33 @@ fn store(path: &Path, secret: Option<&Secret>) -> io::Result<()> {
     }
 }
 
-/// Advances a change of the bus secret to its next step when that is safe (see the table at the top of this file). Call this periodically,
-/// without holding the lock of the shared values.
-pub(super) fn follow(node: &Node, cluster: &Cluster) {
-    let secrets = &node.services().bus_secrets;
-    let wanted = node
-        .config
-        .added()
-        .load()
-        .bus_secret
-        .cluster_bus_secret
-        .clone();
-    let (is_waiting, switched_at) = {
-        let secrets = secrets.lock();
-        (
-            secrets.proved != wanted,
-            secrets.former.as_ref().map(|(_, at)| *at),
-        )
-    };
-    let is_due = match switched_at {
-        _ if is_waiting => is_accepted_by_all(cluster),
-        Some(at) => at.elapsed() >= OVERLAP && secret::count_proofs(cluster)[1] == 0,
-        None => false,
-    };
-    if !is_due {
+/// Advances a change of the bus secret when that is safe. `before` has the secrets from which this node's credentials were last computed.
+/// Call this periodically, without holding the lock of the shared values.
+pub(super) fn follow(node: &Node, cluster: &Cluster, before: &Keyring) {
+    if !before.is_changing() {
         return;
     }
+    let peers = peers::running(cluster).map(|ids| {
+        let passwords = &sharing::lock(cluster).passwords;
+        secret::peers(cluster, &ids, passwords, before.wanted().is_empty())
+    });
+    let is_refused = secret::count_rejections(cluster) >= REJECTIONS_MAX;
     node.config.between_changes(|| {
-        let settings = node.config.settings();
-        if *secret_of(&settings) != wanted {
+        let mut held = node.services().bus_secrets.lock();
+        let keyring = &mut held.keyring;
+        if keyring != before || !keyring.advance(peers.as_deref(), is_refused, steady_ms()) {
             return;
         }
-        let mut held = secrets.lock();
-        held.former = is_waiting.then(|| (held.proved.clone(), Instant::now()));
-        drop(held);
-        if is_waiting {
-            tracing::warn!(
+        match keyring.is_changing() {
+            true if is_refused => tracing::warn!(
+                "Other nodes refuse this node's bus secret, so it proves another one that it has"
+            ),
+            true => tracing::warn!(
                 "All running nodes accept the new bus secret, so this node proves it now"
-            );
+            ),
+            false => tracing::warn!("The change of the bus secret has ended"),
         }
-        apply(node, cluster, &settings, true);
+        drop(held);
+        apply(node, cluster, &node.config.settings(), false);
     });
-}
-
-/// Returns true if the other nodes accept the configured bus secret. Either of two signs is enough:
-///
-/// - All running nodes report that they have this secret.
-/// - No peer authenticates with the old secret any more, and some peer uses the new secret or rejects the old one.
-fn is_accepted_by_all(cluster: &Cluster) -> bool {
-    let [old_proofs, new_proofs] = secret::count_proofs(cluster);
-    let running = peers::running(cluster);
-    let state = sharing::lock(cluster);
-    let all_agree = running.is_some_and(|ids| ids.iter().all(|id| state.passwords.agree_at(id)));
-    let has_missed_switch = new_proofs > 0 || secret::count_rejections(cluster) >= REJECTIONS_MAX;
-    all_agree || old_proofs == 0 && has_missed_switch
 }

@@ -1,18 +1,21 @@
 //! Shared users and settings.
 
 use super::differences::{self, CHANGED_HERE};
-use super::edits::{self, DEFAULT_USER};
+use super::{edits, texts};
 use crate::command::request::context::Context;
 use crate::command::request::errors::{CommandError, one_line};
 use crate::node::Node;
 use crate::session::ClientInfo;
+use bytes::Bytes;
 use eagle_acl::{Identity, User};
 use eagle_base::config::topic::sharing::why_per_node;
 use eagle_base::config::{Caller, directive};
 use eagle_base::log::user_data;
 use eagle_cluster::NodeId;
-use eagle_cluster::sharing::{self, Change, Key, Kind, State};
+use eagle_cluster::sharing::edits::{DEFAULT_USER, PASSWORD, Precedence};
+use eagle_cluster::sharing::{self, Change, Key, Kind, State, Version};
 use parking_lot::MutexGuard;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(super) fn is_on(node: &Node) -> bool {
@@ -69,51 +72,115 @@ impl<'a> Recorder<'a> {
 /// Puts the users and settings in force whose versions are new here. Returns whether the client `own` must be disconnected;
 /// other clients are disconnected at once.
 pub(in crate::command) fn apply_values(node: &Node, state: &mut State, own: Option<u64>) -> bool {
-    if !is_on(node) {
-        return false;
-    }
+    ending_clients(node, own, |end| apply_new(node, state, end))
+}
+
+/// As [`apply_values`], after ACL LOAD has replaced all users by those of `file`.
+pub(in crate::command) fn apply_loaded_users(
+    node: &Node,
+    state: Option<&mut State>,
+    file: &str,
+    own: u64,
+) -> bool {
+    let Some(state) = state else { return false };
+    texts::note_acl_file(file);
+    ending_clients(node, Some(own), |mut end| {
+        edits::note_loaded(node, state, &mut end);
+        state.reapply_users();
+        apply_new(node, state, end);
+    })
+}
+
+/// Gives `work` a function that disconnects a client. Returns whether it was called for `own`, which it leaves connected.
+fn ending_clients(
+    node: &Node,
+    own: Option<u64>,
+    work: impl FnOnce(&mut dyn FnMut(&Arc<ClientInfo>)),
+) -> bool {
     let mut ends_own = false;
-    let mut end = |client: &Arc<ClientInfo>| {
+    work(&mut |client| {
         if Some(client.id) == own {
             ends_own = true;
         } else {
             node.clients.end(client);
             node.broker.leave(client);
         }
-    };
-    let catalogue = state.catalogue().clone();
-    for (key @ (kind, name), entry) in catalogue.iter().filter(|(key, _)| key.0 != Kind::Library) {
-        let is_new = state.applied.insert(key.clone(), entry.version) != Some(entry.version);
-        let was_refused = state
-            .problems
-            .get(key)
-            .is_some_and(|why| !why.starts_with(CHANGED_HERE));
-        if was_refused && !is_new {
+    });
+    ends_own
+}
+
+fn apply_new(node: &Node, state: &mut State, mut end: &mut dyn FnMut(&Arc<ClientInfo>)) {
+    if !is_on(node) {
+        return;
+    }
+    let new = state.take_unapplied();
+    // CONFIG SET may have changed these at any time.
+    let settings = state.catalogue().of_kind(Kind::Setting);
+    let mut keys = BTreeSet::from_iter(settings.map(|(key, _)| key.clone()).chain([DEFAULT_USER]));
+    keys.extend(new.iter().filter(|key| key.0 == Kind::User).cloned());
+    let mut edited = BTreeMap::<u64, Vec<Change>>::new();
+    for key in keys {
+        let Some(entry) = state.catalogue().get(&key).cloned() else {
+            continue;
+        };
+        let (is_new, problem) = (new.contains(&key), state.problems.get(&key));
+        if !is_new && problem.is_some_and(|why| !why.starts_with(CHANGED_HERE)) {
             continue;
         }
-        let is_default_user = *kind == Kind::User && name == DEFAULT_USER;
-        let is_due = is_new && !edits::is_later(state, key, entry.version);
-        let outcome = match (kind, entry.value.as_deref()) {
-            (Kind::User, rules) if is_due => apply_user(node, name, rules, &mut end),
-            (Kind::Setting, Some(value)) if is_due => apply_setting(node, name, value),
+        let is_due = match state.edits.precedence(&key, entry.version) {
+            Precedence::Shared => is_new && !follows_password(node, state, &key, entry.version),
+            Precedence::Own => false,
+            Precedence::OwnForAll(change, time_ms) => {
+                edited.entry(time_ms).or_default().push(change);
+                continue;
+            }
+        };
+        let outcome = match (key.0, entry.value.as_deref()) {
+            (Kind::User, rules) if is_due => apply_user(node, &key.1, rules, &mut end),
+            (Kind::Setting, Some(value)) if is_due => apply_setting(node, &key.1, value),
             _ => Ok(()),
         };
         let security = &node.config.load().security;
-        if is_new
-            && is_default_user
-            && security.aclfile.is_empty()
-            && edits::is_later(state, &edits::password_key(), entry.version)
+        if is_due
+            && key == DEFAULT_USER
+            && (state.edits).password_wins(Some(entry.version), !security.aclfile.is_empty())
         {
             node.acl
                 .set_default_password(security.requirepass.as_bytes());
         }
-        let outcome = outcome.and_then(|()| match differences::own_value(node, state, key) {
-            Some(own) if !is_due || is_default_user => Err(differences::describe(&own)),
+        let outcome = outcome.and_then(|()| match differences::own_value(node, state, &key) {
+            Some(own) if !is_due || key == DEFAULT_USER => {
+                Err(differences::describe(own.as_deref()))
+            }
             _ => Ok(()),
         });
-        note_outcome(state, key, outcome);
+        note_outcome(state, &key, outcome);
     }
-    ends_own
+    share_edits(node, state, edited);
+}
+
+/// Makes the edits of users the shared values, each as a change of its own time.
+fn share_edits(node: &Node, state: &mut State, edited: BTreeMap<u64, Vec<Change>>) {
+    let Some(cluster) = &node.cluster else { return };
+    for (time_ms, changes) in edited {
+        let topology = cluster.topology();
+        let myself = topology.node(topology.myself()).id;
+        let keys = Vec::from_iter(changes.iter().map(|(key, _)| key.clone()));
+        let outcome = state.record_at(myself, changes, time_ms);
+        for key in keys {
+            note_outcome(state, &key, outcome.clone());
+        }
+    }
+}
+
+/// Whether `key` is `masterauth`, which a preset has derived from a `requirepass` that was changed after the shared `version`.
+fn follows_password(node: &Node, state: &State, key: &Key, version: Version) -> bool {
+    let setting = |name: &'static str| (Kind::Setting, Bytes::from(name));
+    let user = state.catalogue().get(&setting("masteruser"));
+    *key == setting("masterauth")
+        && state.edits.is_later(&PASSWORD, version)
+        && user.is_none_or(|entry| entry.value.as_ref().is_none_or(Bytes::is_empty))
+        && crate::repl::follow::is_password_derived(&node.config.settings())
 }
 
 /// Keeps and logs the reason why a value is not in force.
@@ -142,7 +209,7 @@ fn apply_setting(node: &Node, name: &[u8], value: &[u8]) -> Result<(), String> {
 }
 
 /// Replaces or deletes a user, and calls `end` for each client that must be disconnected.
-fn apply_user(
+pub(super) fn apply_user(
     node: &Node,
     name: &[u8],
     rules: Option<&[u8]>,

@@ -1,0 +1,184 @@
+//! Digests of the texts from which a server has read its settings and users. They tell which lines somebody has changed, whatever the lines
+//! mean in this release and with these defaults.
+
+use super::directive::find;
+use super::file::trimmed;
+use eagle_core::text::split_args::split_args;
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+use zeroize::Zeroizing;
+
+/// The beginning of the comment that holds a [`Revision`].
+pub(super) const REVISION: &[u8] = b"# EagleDB revision ";
+
+/// What CONFIG REWRITE notes in a comment of the file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Revision {
+    /// The digest of the text that was written. A file that has it descends from that text.
+    pub id: u64,
+    /// The digest of all `requirepass` lines at that time.
+    requirepass: u64,
+    /// The digest of the passwords in the line `user default`.
+    default_passwords: u64,
+}
+
+impl Revision {
+    fn parse(line: &[u8]) -> Option<Revision> {
+        let text = std::str::from_utf8(line.strip_prefix(REVISION)?).ok()?;
+        let mut numbers = text.split('-').map(|it| u64::from_str_radix(it, 16).ok());
+        Some(Revision {
+            id: numbers.next()??,
+            requirepass: numbers.next()??,
+            default_passwords: numbers.next()??,
+        })
+    }
+
+    pub(super) fn line(self) -> Vec<u8> {
+        let numbers = [self.id, self.requirepass, self.default_passwords];
+        let numbers = numbers.map(|number| format!("{number:x}")).join("-");
+        [REVISION, numbers.as_bytes()].concat()
+    }
+}
+
+/// One file, or the command line, or another input.
+#[derive(Clone, Debug, Default)]
+pub struct Text {
+    /// The path of a file, or else a description.
+    pub name: PathBuf,
+    /// `None` if this is no file.
+    pub modified_ms: Option<u64>,
+    /// The digest of the name and all bytes.
+    pub digest: u64,
+    /// The digests of the lines, by the name of the user.
+    pub users: BTreeMap<Vec<u8>, u64>,
+    /// The same by the main name of the directive. Several lines have one digest.
+    pub directives: BTreeMap<Vec<u8>, u64>,
+    pub revision: Option<Revision>,
+    default_passwords: u64,
+}
+
+impl Text {
+    /// The name of the command line.
+    pub const OPTIONS: &str = "the command line";
+
+    /// For lines of a configuration.
+    pub fn new(name: impl Into<PathBuf>, modified_ms: Option<u64>, bytes: &[u8]) -> Text {
+        Text::split_by(name.into(), modified_ms, bytes, |line| {
+            split_args(line).unwrap_or_default()
+        })
+    }
+
+    /// For a configuration file that was just read or written.
+    pub(super) fn of_file(path: &Path, bytes: &[u8]) -> Text {
+        let name = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        Text::new(name, Some(modified_ms(path)), bytes)
+    }
+
+    /// For an ACL file, which knows no quotes.
+    pub fn of_acl_file(path: &Path, bytes: &[u8]) -> Text {
+        Text::split_by(path.to_owned(), Some(modified_ms(path)), bytes, |line| {
+            let words = line.split(|byte| *byte == b' ');
+            Vec::from_iter(words.filter(|word| !word.is_empty()).map(<[u8]>::to_vec))
+        })
+    }
+
+    fn split_by(
+        name: PathBuf,
+        modified_ms: Option<u64>,
+        bytes: &[u8],
+        split: impl Fn(&[u8]) -> Vec<Vec<u8>>,
+    ) -> Text {
+        let mut text = Text {
+            name,
+            modified_ms,
+            ..Text::default()
+        };
+        text.digest = xxh3_64_with_seed(bytes, text.id());
+        for line in bytes.split(|byte| *byte == b'\n').map(trimmed) {
+            if line.starts_with(b"#") {
+                text.revision = Revision::parse(line).or(text.revision);
+                continue;
+            }
+            match &Zeroizing::new(split(line))[..] {
+                [keyword, user, rules @ ..] if keyword.eq_ignore_ascii_case(b"user") => {
+                    text.users.insert(user.clone(), digest(1, rules));
+                    if user == b"default" {
+                        let is_password =
+                            |rule: &&Vec<u8>| matches!(&rule[..], [b'#' | b'>', ..] | b"nopass");
+                        text.default_passwords = digest(1, rules.iter().filter(is_password));
+                    }
+                }
+                [name, values @ ..] => {
+                    if let Some(directive) = find(&name.to_ascii_lowercase()) {
+                        let sum = text.directives.entry(directive.name.into()).or_insert(1);
+                        *sum = digest(*sum, values);
+                    }
+                }
+                [] => {}
+            }
+        }
+        text
+    }
+
+    /// The digest of the name.
+    pub fn id(&self) -> u64 {
+        xxh3_64(self.name.as_os_str().as_encoded_bytes())
+    }
+}
+
+fn digest<'w>(seed: u64, words: impl IntoIterator<Item = &'w Vec<u8>>) -> u64 {
+    let words = words.into_iter();
+    words.fold(seed, |sum, word| xxh3_64_with_seed(word, sum))
+}
+
+fn modified_ms(path: &Path) -> u64 {
+    let time_ms = |file: std::fs::Metadata| file.mtime() * 1000 + file.mtime_nsec() / 1_000_000;
+    path.metadata()
+        .map_or(0, |file| time_ms(file).max(0).unsigned_abs())
+}
+
+/// All texts of a configuration.
+#[derive(Clone, Debug, Default)]
+pub struct Texts {
+    /// The file that the server can write. It is empty if there is none.
+    pub main: Text,
+    /// Included files, the command line, and so on.
+    pub others: Vec<Text>,
+}
+
+impl Texts {
+    /// Whether any text has a line for this directive.
+    pub fn names(&self, directive: &str) -> bool {
+        let mut all = std::iter::once(&self.main).chain(&self.others);
+        all.any(|text| text.directives.contains_key(directive.as_bytes()))
+    }
+
+    /// The text besides the main file that defines this user.
+    pub fn other_with_user(&self, name: &[u8]) -> Option<&Text> {
+        let mut others = self.others.iter();
+        others.find(|text| text.users.contains_key(name))
+    }
+
+    /// The revision that describes these texts as they are.
+    pub(super) fn revision(&self) -> Revision {
+        let all = std::iter::once(&self.main).chain(&self.others);
+        let lines = all.filter_map(|text| text.directives.get(&b"requirepass"[..]));
+        Revision {
+            id: self.main.digest,
+            requirepass: lines.fold(0, |sum, line| sum.wrapping_add(*line)),
+            default_passwords: self.main.default_passwords,
+        }
+    }
+
+    /// Whether somebody has changed `requirepass` after CONFIG REWRITE, and has left the password in the line `user default`.
+    pub fn is_default_user_outdated(&self) -> bool {
+        let now = self.revision();
+        self.main.revision.is_some_and(|then| {
+            then.requirepass != now.requirepass
+                && then.default_passwords == now.default_passwords
+                && self.main.users.contains_key(&b"default"[..])
+        })
+    }
+}
