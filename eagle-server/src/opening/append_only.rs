@@ -61,6 +61,24 @@ impl Files {
         is_older
     }
 
+    /// Keeps a copy of the files, which a rewrite is about to replace, unless the snapshot with the marks `later` continues them.
+    pub fn give_way_to(&self, later: &Marks) -> Result<(), String> {
+        let FoundFiles {
+            place, manifest, ..
+        } = &self.found;
+        if !disposal::allows(&place.manifest(), Kind::Outdated(place, manifest, later))
+            .unwrap_or(false)
+        {
+            let aside = (place.copy_aside(manifest))
+                .map_err(|error| format!("Can't set the append-only files aside: {error}"))?;
+            tracing::warn!(
+                "Another pool has written the append-only files, so they are kept in {}",
+                aside.display()
+            );
+        }
+        Ok(())
+    }
+
     /// Whether the data have changed without these files.
     pub fn are_left(&self) -> bool {
         self.found.manifest.is_left(&self.found.place)

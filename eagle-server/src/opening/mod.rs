@@ -239,10 +239,12 @@ fn choose(
         false => None,
     };
     if is_new
-        && files
+        && let Some(older) = files
             .as_ref()
-            .is_some_and(|files| files.are_older_than(found.as_ref()))
+            .filter(|it| it.are_older_than(found.as_ref()))
+        && let Some((_, marks)) = &found
     {
+        older.give_way_to(marks)?;
         tracing::warn!(
             "{} is loaded, and not the append-only files: it was written after 'appendonly' was turned off",
             path.display()

@@ -122,6 +122,25 @@ fn turning_appendonly_on_keeps_files_that_were_never_loaded() {
 }
 
 #[test]
+fn a_later_snapshot_of_another_pool_does_not_displace_the_append_only_files() {
+    let mut server = Preset::Durable.launch().option("save", "").start();
+    must_run(&mut server.client(), "SET early 1");
+    must_run(&mut server.client(), "CONFIG SET appendonly no");
+    let log = read(&server, "appendonlydir/appendonly.aof.1.incr.aof");
+    for appendonly in ["no", "yes"] {
+        server.kill9();
+        fs::remove_file(server.dir().join("eagle.pool")).unwrap();
+        server.set_option("appendonly", appendonly);
+        server.start();
+        must_run(&mut server.client(), "SAVE");
+    }
+    assert_eq!(
+        read(&server, "appendonlydir.unused-1/appendonly.aof.1.incr.aof"),
+        log
+    );
+}
+
+#[test]
 fn a_touch_leaves_no_copy_without_checksums() {
     let server = Preset::Durable.launch().option("rdbchecksum", "no").start();
     let (mut client, folder) = (server.client(), server.dir().join("appendonlydir"));

@@ -7,7 +7,7 @@
 use crate::aof::written::{Standing, standing};
 use crate::aof::{AofPlace, Manifest, Part, tail, verify};
 use crate::lineage;
-use crate::load::{fingerprint, is_short_fingerprint, marks_of};
+use crate::load::{Marks, fingerprint, is_short_fingerprint, marks_of};
 use crate::shm_pool::{self, Found};
 use crate::snapshot::pool_name;
 use crate::trailer::{self, Trailer};
@@ -40,6 +40,8 @@ pub enum Kind<'a> {
     InterruptedSnapshot(&'a Keyspace),
     /// The manifest of append-only files that a rewrite is about to replace.
     AppendOnlyFiles(&'a Keyspace, &'a AofPlace, &'a Manifest),
+    /// The manifest of append-only files that the server had stopped writing before the snapshot with these marks.
+    Outdated(&'a AofPlace, &'a Manifest, &'a Marks),
     /// The manifest of append-only files that are to give way to a snapshot.
     Blank(&'a AofPlace, &'a Manifest),
     /// An append-only file that a base has replaced.
@@ -86,6 +88,13 @@ pub fn allows(path: &Path, kind: Kind<'_>) -> io::Result<bool> {
             standing(keyspace, place, manifest, false)? == Standing::Held
                 || verify::are_blank(place, manifest)?
         }
+        // A later snapshot continues the files only if the same pool has written both.
+        Kind::Outdated(place, manifest, later) => match &manifest.base {
+            Some(base) if later.pool.is_some() => {
+                marks_of(&File::open(place.path_of(&base.name))?)?.pool == later.pool
+            }
+            _ => false,
+        },
         Kind::Blank(place, manifest) => verify::are_blank(place, manifest)?,
         Kind::History(place, manifest) => {
             manifest.history.iter().any(|part| is_one_of(place, part))

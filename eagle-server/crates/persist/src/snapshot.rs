@@ -26,6 +26,7 @@ use eagle_rdb::module_type::Modules;
 use eagle_rdb::writer::Use;
 use eagle_rdb::{Compression, Format, LeftOut};
 use rustix::io::Errno;
+use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -120,8 +121,19 @@ pub fn write(
     progress: &Arc<Progress>,
     at_cut: impl FnOnce(),
 ) -> io::Result<()> {
+    write_marked(keyspace, plan, progress, at_cut, lineage::file_mark)
+}
+
+/// The same, with the mark that `mark_of` gives the new file.
+fn write_marked(
+    keyspace: &Keyspace,
+    plan: &Plan,
+    progress: &Arc<Progress>,
+    at_cut: impl FnOnce(),
+    mark_of: fn(&File, &Path) -> io::Result<String>,
+) -> io::Result<()> {
     let draft = Draft::create(temporary(&plan.path), &plan.path, 0o666)?;
-    let (number, mark) = (plan.number, lineage::file_mark(draft.file(), &plan.path)?);
+    let (number, mark) = (plan.number, mark_of(draft.file(), &plan.path)?);
     let numbered = |snapshot: &Snapshot<'_>| {
         at_cut();
         let mut notes = vec![
@@ -462,7 +474,9 @@ mod tests {
             }
             view.commit();
             drop(guard);
-            write(&keyspace, &plan, &Arc::default(), || ())
+            // Equal data must give equal files.
+            let no_mark = |_: &File, _: &Path| Ok(String::new());
+            write_marked(&keyspace, &plan, &Arc::default(), || (), no_mark)
         });
     }
 }

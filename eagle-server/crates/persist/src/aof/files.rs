@@ -598,7 +598,7 @@ pub(super) fn remove_leftovers(
         };
         if disposal::delete(&entry.path(), kind)? {
             has_removed = true;
-        } else {
+        } else if !entry.path().is_dir() {
             tracing::warn!(
                 "An append-only file is not in the manifest, and was not loaded. It is kept as {}",
                 disposal::set_aside(&entry.path(), "behind", 0)?.display()
