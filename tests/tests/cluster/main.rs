@@ -68,6 +68,7 @@ mod released_cluster;
 mod replica_validity;
 mod reshape;
 mod revoked;
+mod roles;
 mod search;
 mod search_amid_changes;
 mod sentinel_port;

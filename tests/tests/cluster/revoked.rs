@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::fs;
 
-const TEMPLATE: &str = "requirepass old\nuser leaver on >word ~* +@read -keys\n";
+const TEMPLATE: &str = "requirepass old\nuser leaver on >word ~* +@read +get\n";
 
 fn settle(launch: Launch, text: &str) -> Server {
     let launch = launch.option("repl-diskless-sync-delay", "0");

@@ -104,6 +104,9 @@ fn client(server: &Server, case: &Case) -> Client {
             client.call(&["ACL", "DELUSER", &user.text()]).int();
         }
     }
+    for role in client.call(&["ACL", "ROLES"]).items() {
+        client.call(&["ACL", "DELROLE", &role.text()]).int();
+    }
     client
 }
 

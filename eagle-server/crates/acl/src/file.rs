@@ -1,5 +1,6 @@
-//! Reading and writing users: `user` lines of redis.conf, and the ACL file.
+//! Reading and writing users and roles: `user` and `role` lines of redis.conf, and the ACL file.
 
+use super::roles::{Roles, check_name, resolve};
 use super::rule_error::{RuleError, syntax_error_cause};
 use super::selector::has_spaces;
 use super::user::{Setting, User};
@@ -13,12 +14,13 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// The largest ACL file accepted, far above any real one.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
-/// A `user` line of the configuration file.
+/// A `user` line of the configuration file. A `role` line has the name `role NAME`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Declaration {
     pub name: Box<[u8]>,
@@ -67,25 +69,29 @@ pub(super) fn merge_selectors(words: &[&[u8]]) -> Result<Vec<Zeroizing<Vec<u8>>>
     }
 }
 
-/// Reads the users of the ACL file `path`. The error lists everything that is wrong with the file, in one line.
+type Users = BTreeMap<Box<[u8]>, User>;
+
+/// Reads the users and roles of the ACL file `path`. The error lists everything that is wrong with the file, in one line.
 ///
 /// Lines that begin with `#` are comments in every dialect, as in Redis 8.8.
-pub(super) fn read_file(
-    path: &str,
-    setting: Setting<'_>,
-) -> Result<BTreeMap<Box<[u8]>, User>, Vec<u8>> {
+pub(super) fn read_file(path: &str, setting: Setting<'_>) -> Result<(Users, Roles), Vec<u8>> {
     let text = read_bounded(path).map_err(|error| {
         let text = os_error_text(&error);
         format!("Error loading ACLs, opening file '{path}': {text}").into_bytes()
     })?;
-    let mut users = BTreeMap::new();
+    let (mut users, mut roles) = (Users::new(), Roles::new());
     let mut faults = Vec::new();
     for (number, written) in (1..).zip(text.split(|byte| *byte == b'\n')) {
         let (line, faults_before) = (trim(written, b" \t\r\n"), faults.len());
         if line.starts_with(b"#") {
             continue;
         }
-        if !line.is_empty() {
+        let mut words = line.split(|byte| *byte == b' ');
+        if words.next() == Some(b"role") {
+            if let Err(why) = read_role(&Vec::from_iter(words), setting, &mut roles) {
+                faults.extend(format!("{path}:{number}: {why}. ").bytes());
+            }
+        } else if !line.is_empty() {
             read_line(path, number, line, setting, &mut users, &mut faults);
         }
         match Misleading::first_in(written) {
@@ -97,8 +103,13 @@ pub(super) fn read_file(
             None => {}
         }
     }
+    for (name, user) in &mut users {
+        if let Err(why) = resolve(user, &roles) {
+            faults.extend([path.as_bytes(), b": user '", name, b"': ", &why, b". "].concat());
+        }
+    }
     if faults.is_empty() {
-        return Ok(users);
+        return Ok((users, roles));
     }
     faults.extend_from_slice(
         b"WARNING: ACL errors detected, no change to the previously active ACL rules was performed",
@@ -119,12 +130,31 @@ fn read_bounded(path: &str) -> io::Result<Zeroizing<Vec<u8>>> {
     Ok(Zeroizing::new(plain.into_owned()))
 }
 
+/// Reads the words after `role`.
+fn read_role(words: &[&[u8]], setting: Setting<'_>, roles: &mut Roles) -> Result<(), String> {
+    let (name, rules) = words
+        .split_first()
+        .ok_or("A role line requires a role name")?;
+    check_name(name)?;
+    let mut role = User::new(setting);
+    let rules =
+        merge_selectors(rules).map_err(|_| "Unmatched parenthesis in selector definition")?;
+    for (position, rule) in (1..).zip(&rules) {
+        let applied = role.apply_permission(setting, trim(rule, b"\t\r\n"));
+        applied.map_err(|error| format!("Error in rule {position} of the role: {error}"))?;
+    }
+    match roles.insert(Box::from(*name), Arc::new(role)) {
+        Some(_) => Err(format!("Duplicate role '{}'", name.escape_ascii())),
+        None => Ok(()),
+    }
+}
+
 fn read_line(
     path: &str,
     number: usize,
     line: &[u8],
     setting: Setting<'_>,
-    users: &mut BTreeMap<Box<[u8]>, User>,
+    users: &mut Users,
     faults: &mut Vec<u8>,
 ) {
     let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
@@ -215,13 +245,15 @@ fn trim<'a>(text: &'a [u8], blanks: &[u8]) -> &'a [u8] {
     &text[start..end]
 }
 
-/// Replaces the ACL file `path` by one with these `lines`, which lack the word `user`. The file keeps its mode.
-pub(super) fn write_file(path: &str, lines: &[Vec<u8>]) -> io::Result<()> {
+/// Replaces the ACL file `path` by one with these lines, which lack the words `role` and `user`. The file keeps its mode.
+pub(super) fn write_file(path: &str, roles: &[Vec<u8>], users: &[Vec<u8>]) -> io::Result<()> {
     let mut text = Vec::new();
-    for line in lines {
-        text.extend_from_slice(b"user ");
-        text.extend_from_slice(line);
-        text.push(b'\n');
+    for (keyword, lines) in [(b"role ", roles), (b"user ", users)] {
+        for line in lines {
+            text.extend_from_slice(keyword);
+            text.extend_from_slice(line);
+            text.push(b'\n');
+        }
     }
     // The next start would refuse the file.
     if text.len() as u64 > FILE_BYTES_MAX {
@@ -249,7 +281,7 @@ mod tests {
         let folder = folder();
         let path = folder.path().join("users.acl");
         let lines = [vec![b'a'; FILE_BYTES_MAX as usize]];
-        let error = write_file(path.to_str().unwrap(), &lines).unwrap_err();
+        let error = write_file(path.to_str().unwrap(), &[], &lines).unwrap_err();
         assert_eq!(
             (error.kind(), path.exists()),
             (io::ErrorKind::FileTooLarge, false)
@@ -262,7 +294,7 @@ mod tests {
         let path = folder.path().join("users.acl");
         every_call_fails(&path, |number| {
             let lines = [format!("alice on nopass ~{number}").into_bytes()];
-            write_file(path.to_str().unwrap(), &lines)
+            write_file(path.to_str().unwrap(), &[], &lines)
         });
     }
 }

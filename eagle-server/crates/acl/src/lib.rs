@@ -4,7 +4,8 @@
 //!   Acl ── users ──> Identity (a name; connections hold it) ──> User (rules, replaced as a whole)
 //!                                                                 ├ passwords, on, nopass
 //!                                                                 ├ root Selector
-//!                                                                 └ more Selectors
+//!                                                                 ├ more Selectors
+//!                                                                 └ the Selectors of its roles
 //! ```
 //!
 //! A request is allowed if one selector of the user allows its databases, its command, its keys and its channels. A change
@@ -24,6 +25,7 @@ mod identity;
 mod log;
 mod login;
 mod password;
+mod roles;
 mod rule_error;
 mod selector;
 mod user;
@@ -39,6 +41,7 @@ pub use identity::Identity;
 pub use log::{DenialContext, Log, LogEntry, Numbered, Reason};
 pub use login::Login;
 pub use password::PasswordHash;
+pub use roles::roles_of;
 pub use rule_error::{RuleError, syntax_error_cause};
 pub use selector::{AccessRequest, ChannelUse, DatabaseUse, Denial, KeyUse, Selector};
 pub use user::{User, allows_key, key_patterns, may_read_key};

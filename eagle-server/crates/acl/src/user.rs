@@ -7,6 +7,10 @@ use super::selector::{AccessRequest, Denial, Selector};
 use eagle_base::config::{Dialect, Manners};
 use eagle_base::ordered::Ordered;
 use eagle_core::text::split_args::split_args;
+use std::collections::BTreeSet;
+
+/// The beginning of the rule that names a user's roles.
+const ROLES: &[u8] = b"role=";
 
 /// The flag `sanitize-payload`. It is only stored and shown, because all payloads are checked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,6 +30,10 @@ pub struct User {
     passwords: Ordered<PasswordHash>,
     root: Selector,
     selectors: Vec<Selector>,
+    /// The names of the user's roles.
+    pub(super) roles: Vec<Box<[u8]>>,
+    /// The selectors of those roles.
+    pub(super) inherited: Vec<Selector>,
 }
 
 /// What rules depend on, besides their text.
@@ -46,6 +54,8 @@ impl User {
             passwords: Ordered::default(),
             root: Selector::new(setting.catalogue, setting.all_channels),
             selectors: Vec::new(),
+            roles: Vec::new(),
+            inherited: Vec::new(),
         }
     }
 
@@ -83,8 +93,12 @@ impl User {
         } else if is("resetpass") {
             self.nopass = false;
             self.passwords.clear();
-        } else if is("clearselectors") {
-            self.selectors.clear();
+        } else if is("resetroles") {
+            self.roles.clear();
+        } else if let Some((start, names)) = rule.split_at_checked(ROLES.len())
+            && start.eq_ignore_ascii_case(ROLES)
+        {
+            self.set_roles(names)?;
         } else if is("reset") {
             *self = User {
                 sanitize: Sanitize::Always,
@@ -101,9 +115,37 @@ impl User {
                     let hash = PasswordHash::parse(hash).ok_or(RuleError::NotAHash)?;
                     self.remove_password(&hash)?;
                 }
-                [b'(', rules @ .., b')'] => self.add_selector(setting, rules)?,
-                _ => self.root.apply(setting.catalogue, rule)?,
+                _ => self.apply_permission(setting, rule)?,
             }
+        }
+        Ok(())
+    }
+
+    /// Applies one of the rules that a role may have too.
+    pub(super) fn apply_permission(
+        &mut self,
+        setting: Setting<'_>,
+        rule: &[u8],
+    ) -> Result<(), RuleError> {
+        match rule {
+            [] => {}
+            [b'(', rules @ .., b')'] => self.add_selector(setting, rules)?,
+            _ if rule.eq_ignore_ascii_case(b"clearselectors") => self.selectors.clear(),
+            _ => self.root.apply(setting.catalogue, rule)?,
+        }
+        Ok(())
+    }
+
+    /// Replaces the roles by those of a list with commas.
+    fn set_roles(&mut self, list: &[u8]) -> Result<(), RuleError> {
+        let mut seen = BTreeSet::new();
+        self.roles.clear();
+        for name in list
+            .split(|byte| *byte == b',')
+            .filter(|name| seen.insert(*name))
+        {
+            super::roles::check_name(name).map_err(|_| RuleError::Syntax)?;
+            self.roles.push(name.into());
         }
         Ok(())
     }
@@ -210,8 +252,9 @@ impl User {
         &self.selectors
     }
 
-    fn selectors(&self) -> impl Iterator<Item = &Selector> {
-        std::iter::once(&self.root).chain(&self.selectors)
+    pub(super) fn selectors(&self) -> impl Iterator<Item = &Selector> {
+        let own = std::iter::once(&self.root).chain(&self.selectors);
+        own.chain(&self.inherited)
     }
 
     /// The names of the flags, in the same order as in Redis.
@@ -256,7 +299,16 @@ impl User {
                 .keys()
                 .map(|hash| format!("#{hash}").into_bytes()),
         );
-        words.push(self.root.rules_in(catalogue, manners));
+        if !self.roles.is_empty() {
+            words.push([ROLES, &self.roles.join(&b',')].concat());
+        }
+        words.push(self.permissions_in(catalogue, manners));
+        words.join(&b' ')
+    }
+
+    /// The rules of the own selectors.
+    pub(super) fn permissions_in(&self, catalogue: &Catalogue, manners: &Manners) -> Vec<u8> {
+        let mut words = vec![self.root.rules_in(catalogue, manners)];
         let selectors = self.selectors.iter();
         words.extend(
             selectors

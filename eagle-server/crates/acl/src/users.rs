@@ -4,9 +4,11 @@ use super::catalogue::Catalogue;
 use super::file::{Declaration, merge_selectors, read_file};
 use super::identity::Identity;
 use super::log::Log;
+use super::roles::{Roles, resolve};
 use super::rule_error::RuleError;
 use super::selector::has_spaces;
 use super::user::{Setting, User};
+use eagle_base::config::texts::ROLE;
 use eagle_base::config::{Dialect, Manners};
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use std::collections::BTreeMap;
@@ -20,9 +22,11 @@ const DEFAULT: &[u8] = b"default";
 pub struct Acl {
     catalogue: &'static Catalogue,
     /// How rules are shown and saved.
-    manners: &'static Manners,
+    pub(super) manners: &'static Manners,
     /// Sorted by name, by bytes.
     users: RwLock<BTreeMap<Box<[u8]>, Arc<Identity>>>,
+    /// Changed only while the users are locked for a change.
+    pub(super) roles: RwLock<Roles>,
     default: Arc<Identity>,
     /// How often the users were locked for a change.
     changes: AtomicU64,
@@ -39,6 +43,7 @@ impl Acl {
             catalogue,
             manners: Dialect::Redis70.manners(),
             users: RwLock::new(BTreeMap::from([(DEFAULT.into(), default.clone())])),
+            roles: RwLock::default(),
             default,
             changes: AtomicU64::new(0),
             saving: Mutex::default(),
@@ -84,14 +89,23 @@ impl Acl {
     /// A line for each user that recreates it, without the word `user`.
     pub fn lines(&self) -> Vec<Vec<u8>> {
         let line = |identity: &Arc<Identity>| {
-            let rules = identity.user().rules_in(self.catalogue, self.manners);
+            let mut user = Arc::clone(&identity.user());
+            if !user.roles.is_empty() {
+                // A file with a missing role would not load.
+                let roles = self.roles.read();
+                (Arc::make_mut(&mut user).roles).retain(|name| roles.contains_key(name));
+            }
+            let rules = user.rules_in(self.catalogue, self.manners);
             [identity.name(), b" ", &rules].concat()
         };
         self.users.read().values().map(line).collect()
     }
 
-    /// The rules that recreate the user `name`, with hashes for passwords.
+    /// The rules that recreate the user `name`, with hashes for passwords. `role NAME` names a role.
     pub fn rules_of(&self, name: &[u8]) -> Option<Vec<u8>> {
+        if let Some(name) = name.strip_prefix(ROLE) {
+            return self.role(name).map(|role| self.entry_of_role(&role));
+        }
         let identity = self.find(name)?;
         Some(identity.user().rules_in(self.catalogue, self.manners))
     }
@@ -107,46 +121,65 @@ impl Acl {
         all_channels: bool,
         changed: impl FnOnce(&Arc<Identity>, &User, &User),
     ) -> Result<(), Vec<u8>> {
-        let setting = self.setting(all_channels);
-        let rules = merge_selectors(rules).map_err(|index| {
-            [
-                b"Unmatched parenthesis in acl selector starting at '",
-                rules[index],
-                b"'.",
-            ]
-            .concat()
-        })?;
         let mut users = self.change();
-        let known = users.get(name).cloned();
-        let mut user = match &known {
-            Some(identity) => User::clone(&identity.user()),
-            None => User::new(setting),
-        };
-        for rule in &rules {
-            user.apply(setting, rule).map_err(|error| {
-                let error = error.to_string();
-                // Redis prints the rule as a C string.
-                let shown = rule.split(|byte| *byte == 0).next().unwrap_or_default();
-                let parts: [&[u8]; 4] = [
-                    b"Error in ACL SETUSER modifier '",
-                    shown,
-                    b"': ",
-                    error.as_bytes(),
-                ];
-                parts.concat()
-            })?;
-        }
-        match known {
-            Some(identity) => {
-                let old = identity.user();
-                identity.replace(user);
-                changed(&identity, &old, &identity.user());
-            }
-            None => {
-                users.insert(name.into(), Arc::new(Identity::new(name, user)));
-            }
-        }
+        let mut user = self.draft(users.get(name), rules, all_channels)?;
+        resolve(&mut user, &self.roles.read())?;
+        put(&mut users, name, user, changed);
         Ok(())
+    }
+
+    /// What `rules` make of a user, or of a new one.
+    fn draft(
+        &self,
+        known: Option<&Arc<Identity>>,
+        rules: &[&[u8]],
+        all_channels: bool,
+    ) -> Result<User, Vec<u8>> {
+        let setting = self.setting(all_channels);
+        let mut user = known.map_or_else(|| User::new(setting), |it| User::clone(&it.user()));
+        apply_all("SETUSER", rules, |rule| user.apply(setting, rule))?;
+        Ok(user)
+    }
+
+    /// What [`Acl::rules_of`] would return after `rules` were applied to a user or to `role NAME`. Changes nothing.
+    #[doc(hidden)]
+    pub fn preview(
+        &self,
+        name: &[u8],
+        rules: &[&[u8]],
+        all_channels: bool,
+    ) -> Result<Vec<u8>, Vec<u8>> {
+        if let Some(name) = name.strip_prefix(ROLE) {
+            return Ok(self.entry_of_role(&self.draft_role(name, rules, all_channels, false)?));
+        }
+        let mut user = self.draft(self.find(name).as_ref(), rules, all_channels)?;
+        resolve(&mut user, &self.roles.read())?;
+        Ok(user.rules_in(self.catalogue, self.manners))
+    }
+
+    /// Replaces a user or `role NAME` by rules from [`Acl::rules_of`], or deletes it. A user's roles need not exist yet. Calls `changed` as
+    /// [`Acl::set`] does, for each user that is concerned. Returns the user that was deleted.
+    #[doc(hidden)]
+    pub fn restore(
+        &self,
+        name: &[u8],
+        rules: Option<&[u8]>,
+        changed: impl FnMut(&Arc<Identity>, &User, &User),
+    ) -> Result<Option<Arc<Identity>>, Vec<u8>> {
+        let words = rules.map(|rules| Vec::from_iter(rules.split(|byte| *byte == b' ')));
+        if let Some(name) = name.strip_prefix(ROLE) {
+            let role = words.map(|words| self.draft_role(name, &words[1..], false, true));
+            self.replace_role(&self.change(), name, role.transpose()?, changed);
+            return Ok(None);
+        }
+        let Some(mut words) = words else {
+            return Ok(self.delete(&[name]).pop());
+        };
+        words.insert(0, b"reset");
+        let (mut user, mut users) = (self.draft(None, &words, false)?, self.change());
+        let _ = resolve(&mut user, &self.roles.read());
+        put(&mut users, name, user, changed);
+        Ok(None)
     }
 
     /// Deletes users, except `default`. Returns those that existed.
@@ -176,11 +209,21 @@ impl Acl {
         self.default.replace(user);
     }
 
-    /// Creates the users of the configuration file.
+    /// Creates the users and the roles of the configuration file.
     pub fn declare(&self, declarations: &[Declaration], all_channels: bool) -> Result<(), Vec<u8>> {
         let setting = self.setting(all_channels);
         let mut users = self.change();
         for Declaration { name, rules } in declarations {
+            if let Some(name) = name.strip_prefix(ROLE) {
+                let rules = Vec::from_iter(rules.iter().map(|rule| &rule[..]));
+                let role = self.draft_role(name, &rules, all_channels, true)?;
+                self.roles.write().insert(name.into(), Arc::new(role));
+            }
+        }
+        for Declaration { name, rules } in declarations {
+            if name.starts_with(ROLE) {
+                continue;
+            }
             if has_spaces(name) {
                 return Err(b"Spaces not allowed in ACL usernames".to_vec());
             }
@@ -203,6 +246,7 @@ impl Acl {
                     parts.concat()
                 })?;
             }
+            resolve(&mut user, &self.roles.read())?;
             if !user.is_enabled() {
                 tracing::info!(
                     "The user '{}' is disabled (there is no 'on' modifier in the user description). Make sure this is \
@@ -210,13 +254,7 @@ impl Acl {
                     eagle_base::log::user_data(String::from_utf8_lossy(name))
                 );
             }
-            match users.get(&**name) {
-                Some(identity) => identity.replace(user),
-                None => {
-                    let identity = Arc::new(Identity::new(name, user));
-                    users.insert(name.clone(), identity);
-                }
-            }
+            put(&mut users, name, user, |_, _, _| ());
         }
         Ok(())
     }
@@ -234,10 +272,11 @@ impl Acl {
         all_channels: bool,
         mut changed: impl FnMut(&Arc<Identity>, &User, &User),
     ) -> Result<Vec<Arc<Identity>>, Vec<u8>> {
-        let mut fresh = read_file(path, self.setting(all_channels))?;
+        let (mut fresh, roles) = read_file(path, self.setting(all_channels))?;
         let all_powerful = || User::all_powerful(self.catalogue);
         fresh.entry(DEFAULT.into()).or_insert_with(all_powerful);
         let mut users = self.change();
+        *self.roles.write() = roles;
         let mut known = std::mem::take(&mut *users);
         for (name, user) in fresh {
             let identity = match known.remove(&name) {
@@ -260,7 +299,7 @@ impl Acl {
     pub fn save(&self, path: &str) -> std::io::Result<()> {
         // Locked before the users are listed, so that the last file written has the latest users.
         let _saving = self.saving.lock();
-        super::file::write_file(path, &self.lines())
+        super::file::write_file(path, &self.role_lines(), &self.lines())
     }
 
     /// Checks a `user` line of the configuration file. Unknown commands are only detected later.
@@ -273,8 +312,12 @@ impl Acl {
             all_channels: false,
         };
         let mut user = User::new(setting);
+        let apply = match declaration.name.strip_prefix(ROLE) {
+            Some(_) => User::apply_permission,
+            None => User::apply,
+        };
         for (index, rule) in declaration.rules.iter().enumerate() {
-            match user.apply(setting, rule) {
+            match apply(&mut user, setting, rule) {
                 Ok(()) | Err(RuleError::UnknownCommand) => {}
                 Err(error) => return Err((index, error)),
             }
@@ -288,16 +331,57 @@ impl Acl {
         self.changes.load(Ordering::Acquire)
     }
 
-    fn change(&self) -> RwLockWriteGuard<'_, BTreeMap<Box<[u8]>, Arc<Identity>>> {
+    pub(super) fn change(&self) -> RwLockWriteGuard<'_, BTreeMap<Box<[u8]>, Arc<Identity>>> {
         let users = self.users.write();
         self.changes.fetch_add(1, Ordering::Release);
         users
     }
 
-    fn setting(&self, all_channels: bool) -> Setting<'static> {
+    pub(super) fn setting(&self, all_channels: bool) -> Setting<'static> {
         Setting {
             catalogue: self.catalogue,
             all_channels,
         }
     }
+}
+
+/// Replaces or adds a user. Calls `changed` if it replaces one.
+fn put(
+    users: &mut BTreeMap<Box<[u8]>, Arc<Identity>>,
+    name: &[u8],
+    user: User,
+    changed: impl FnOnce(&Arc<Identity>, &User, &User),
+) {
+    match users.get(name) {
+        Some(identity) => {
+            let old = identity.user();
+            identity.replace(user);
+            changed(identity, &old, &identity.user());
+        }
+        None => drop(users.insert(name.into(), Arc::new(Identity::new(name, user)))),
+    }
+}
+
+/// Calls `apply` for each rule of an ACL subcommand. The error is the reply's text after `ERR `.
+pub(super) fn apply_all(
+    subcommand: &str,
+    rules: &[&[u8]],
+    mut apply: impl FnMut(&[u8]) -> Result<(), RuleError>,
+) -> Result<(), Vec<u8>> {
+    let rules = merge_selectors(rules).map_err(|index| {
+        let head = b"Unmatched parenthesis in acl selector starting at '";
+        [head, rules[index], b"'."].concat()
+    })?;
+    for rule in &rules {
+        apply(rule).map_err(|error| {
+            let (head, tail) = (
+                format!("Error in ACL {subcommand} modifier '"),
+                format!("': {error}"),
+            );
+            // Redis prints the rule as a C string.
+            let shown = rule.split(|byte| *byte == 0).next().unwrap_or_default();
+            [head.as_bytes(), shown, tail.as_bytes()].concat()
+        })?;
+    }
+    Ok(())
 }

@@ -270,6 +270,10 @@ const OWN: &[&str] = &[
 
 /// Commands of later versions of Redis and Valkey, in order.
 const LATER: &[&str] = &[
+    "acl|delrole",
+    "acl|getrole",
+    "acl|roles",
+    "acl|setrole",
     "arcount",
     "ardel",
     "ardelrange",

@@ -10,6 +10,7 @@ use crate::client::Client;
 use crate::outcome::{Failure, fail, say, warn};
 use crate::peer::{Peer, items_of, strings_of};
 use eagle_base::config::directive::{self, Flags};
+use eagle_base::config::texts::ROLE;
 use eagle_base::config::topic::sharing::why_per_node;
 use eagle_cluster::sharing::Kind;
 use eagle_core::resp::Reply;
@@ -25,7 +26,7 @@ type Named = BTreeMap<Vec<u8>, Vec<u8>>;
 /// The settings and users of one node. The values include passwords, and are never shown.
 pub struct Carried {
     settings: Named,
-    /// The rules of each user.
+    /// The rules of each user, and of each role as `role NAME`.
     users: Named,
 }
 
@@ -107,25 +108,31 @@ impl Carried {
 
     fn put_back_users(&self, node: &mut Peer<'_>) -> Result<Vec<String>, Failure> {
         let present = users(node)?;
-        let mut requests: Vec<Vec<&[u8]>> = Vec::new();
+        let mut requests: Vec<(&[u8], Vec<&[u8]>)> = Vec::new();
         for (name, rules) in &self.users {
             if present.get(name) != Some(rules) {
-                requests.push(set_user(name, rules));
+                requests.push((name, set_user(name, rules)));
             }
         }
         let is_deleted =
             |name: &&Vec<u8>| !self.users.is_empty() && !self.users.contains_key(*name);
         for name in present.keys().filter(is_deleted) {
-            requests.push(vec![b"ACL", b"DELUSER", name]);
+            let words: Vec<&[u8]> = match name.strip_prefix(ROLE) {
+                Some(role) => vec![b"ACL", b"DELROLE", role],
+                None => vec![b"ACL", b"DELUSER", name],
+            };
+            requests.push((name, words));
         }
         let shared = shared(node, Kind::User)?;
-        requests.retain(|words| shared.iter().all(|name| name != words[2]));
-        // Change this command's own user last, because it may lose permissions.
+        requests.retain(|(name, _)| shared.iter().all(|shared| shared != name));
+        // Change this command's own user last, because it may lose permissions. A role must exist for as long as a user holds it.
         let own = node.access.user.as_deref().unwrap_or("default").as_bytes();
-        requests.sort_by_key(|words| words[2] == own);
+        requests.sort_by_key(|(name, words)| {
+            (words[1] == b"DELROLE", *name == own, words[1] != b"SETROLE")
+        });
         let mut done = Vec::new();
-        for words in requests {
-            let name = words[2].escape_ascii().to_string();
+        for (name, words) in requests {
+            let name = name.escape_ascii().to_string();
             // The reply is not shown: it may quote a rule with a password hash.
             if node.try_call(&words)?.is_err() {
                 return fail(format!(
@@ -139,9 +146,21 @@ impl Carried {
     }
 }
 
-/// Builds the ACL SETUSER request that resets the user `name` and gives it exactly `rules`.
+/// Builds the request that resets the user `name`, or the role `role NAME`, and gives it exactly `rules`.
 pub fn set_user<'r>(name: &'r [u8], rules: &'r [u8]) -> Vec<&'r [u8]> {
-    let head = [&b"ACL"[..], b"SETUSER", name, b"reset"];
+    let head: Vec<&[u8]> = match name.strip_prefix(ROLE) {
+        // A role has no rule `reset`.
+        Some(role) => vec![
+            b"ACL",
+            b"SETROLE",
+            role,
+            b"clearselectors",
+            b"resetkeys",
+            b"resetchannels",
+            b"alldbs",
+        ],
+        None => vec![b"ACL", b"SETUSER", name, b"reset"],
+    };
     // A selector may be split at its spaces: the server joins its words again.
     let rules = rules.split(|byte| *byte == b' ');
     let rules = rules.filter(|rule| !rule.is_empty());
@@ -201,7 +220,12 @@ pub fn set_portable(
         }
     }
     let mut users: Vec<_> = users.iter().collect();
-    users.sort_by_key(|(name, _)| bytes(name) == own.as_bytes());
+    users.sort_by_key(|(name, _)| {
+        (
+            bytes(name) == own.as_bytes(),
+            !name.as_bytes().starts_with(ROLE),
+        )
+    });
     for (name, rules) in users {
         if let Reply::Error(_) = client.request(&set_user(&bytes(name), &bytes(rules)))? {
             refused.push(format!("the user {}", bytes(name).escape_ascii()));
@@ -226,18 +250,20 @@ fn settings(node: &mut Peer<'_>) -> Result<Named, Failure> {
         .collect())
 }
 
+/// Splits a line of ACL LIST into the name and the rules. A role gets the name `role NAME`.
+pub fn split_user(line: &[u8]) -> Option<(Vec<u8>, &[u8])> {
+    let mut words = line.splitn(3, |byte| *byte == b' ').skip(1);
+    let start = if line.starts_with(ROLE) { ROLE } else { b"" };
+    Some((
+        [start, words.next()?].concat(),
+        words.next().unwrap_or_default(),
+    ))
+}
+
 fn users(node: &mut Peer<'_>) -> Result<Named, Failure> {
-    let user = |line: &Vec<u8>| {
-        let mut words = line.splitn(3, |byte| *byte == b' ').skip(1);
-        Some((
-            words.next()?.to_vec(),
-            words.next().unwrap_or_default().to_vec(),
-        ))
-    };
-    Ok(strings(node, &["ACL", "LIST"])?
-        .iter()
-        .filter_map(user)
-        .collect())
+    let lines = strings(node, &["ACL", "LIST"])?;
+    let users = lines.iter().filter_map(|line| split_user(line));
+    Ok(users.map(|(name, rules)| (name, rules.to_vec())).collect())
 }
 
 /// The names of the values that the cluster decides for this node. That includes deleted users.

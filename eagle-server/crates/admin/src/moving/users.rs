@@ -2,14 +2,15 @@
 //! compares what the rules allow, not their text.
 
 use super::checks::Findings;
-use crate::cluster::carried::set_user;
+use crate::cluster::carried::{set_user, split_user};
 use crate::outcome::{Failure, fail, say, warn};
 use crate::peer::{Peer, items_of, part, request, strings_of, text_of};
+use eagle_base::config::texts::ROLE;
 use std::collections::BTreeMap;
 
 const DEFAULT_USER: &[u8] = b"default";
 
-/// The rules of a user, as ACL LIST shows them.
+/// The rules of a user, as ACL LIST shows them. A role counts as an enabled user without a password, and has the name `role NAME`.
 struct User(Vec<Vec<u8>>);
 
 /// A command that clients have run on the old server, such as `client|setname`, with its ACL categories, such as `@read`.
@@ -36,6 +37,11 @@ impl User {
 
     fn has(&self, rule: &[u8]) -> bool {
         self.root().any(|word| word == rule)
+    }
+
+    fn roles(&self) -> impl Iterator<Item = &[u8]> {
+        let lists = self.0.iter().filter_map(|word| word.strip_prefix(b"role="));
+        lists.flat_map(|list| list.split(|byte| *byte == b','))
     }
 
     fn selectors(&self) -> usize {
@@ -77,6 +83,11 @@ impl User {
             (lacks(b"~%", b"~*"), "has other keys"),
             (limits_channels && lacks(b"&", b"&*"), "has other channels"),
             (other.selectors() < self.selectors(), "has fewer selectors"),
+            (
+                self.roles()
+                    .any(|role| other.roles().all(|held| held != role)),
+                "has other roles",
+            ),
         ];
         let loss = losses.into_iter().find(|(is_lost, _)| *is_lost);
         loss.map(|(_, text)| text.to_owned()).or_else(|| {
@@ -91,11 +102,19 @@ impl User {
     }
 }
 
+/// `user NAME` or `role NAME`.
+fn title(name: &[u8]) -> String {
+    let kind = if name.starts_with(ROLE) { "" } else { "user " };
+    format!("{kind}{}", name.escape_ascii())
+}
+
 /// Returns the ACL users of a server by name, or `None` if the server does not know or refuses ACL LIST.
 fn users_of(server: &mut Peer<'_>) -> Result<Option<BTreeMap<Vec<u8>, User>>, Failure> {
     let user = |line: &[u8]| {
-        let mut words = line.split(|byte| *byte == b' ').skip(1).map(<[u8]>::to_vec);
-        Some((words.next()?, User(words.collect())))
+        let (name, rules) = split_user(line)?;
+        let flag = name.starts_with(ROLE).then_some(&b"on"[..]);
+        let words = flag.into_iter().chain(rules.split(|byte| *byte == b' '));
+        Some((name, User(words.map(<[u8]>::to_vec).collect())))
     };
     let list = server.try_call(&["ACL", "LIST"])?.ok();
     Ok(list.map(|list| strings_of(&list).filter_map(user).collect()))
@@ -152,11 +171,8 @@ pub fn rejections(
             false if will_copy => return None,
             false => "--copy-users copies it",
         };
-        let (name, effect) = (lack.name.escape_ascii(), lack.effect?);
-        Some(format!(
-            "the user {name} {effect} at {}; {advice}.",
-            new.address
-        ))
+        let (name, effect) = (title(&lack.name), lack.effect?);
+        Some(format!("the {name} {effect} at {}; {advice}.", new.address))
     };
     Ok(found.into_iter().filter_map(describe).collect())
 }
@@ -220,18 +236,17 @@ pub fn copy(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
         ));
     };
     found.retain(|lack| lack.name != DEFAULT_USER);
+    found.sort_by_key(|lack| !lack.name.starts_with(ROLE));
     let mut names = Vec::new();
     for Lack { name, user, .. } in found {
         // Leave out the rule `alldbs`. Valkey lists it although it is the default, and Redis does not know it.
-        let rules = Vec::from_iter(user.0.into_iter().filter(|word| word != b"alldbs")).join(&b' ');
-        let (words, name) = (set_user(&name, &rules), name.escape_ascii().to_string());
-        if let Err(refusal) = new.try_call(&words)? {
-            return fail(format!(
-                "{} refuses the user {name}: {refusal}",
-                new.address
-            ));
+        let rules = user.0.into_iter().skip(usize::from(name.starts_with(ROLE)));
+        let rules = Vec::from_iter(rules.filter(|word| word != b"alldbs")).join(&b' ');
+        if let Err(refusal) = new.try_call(&set_user(&name, &rules))? {
+            let name = title(&name);
+            return fail(format!("{} refuses the {name}: {refusal}", new.address));
         }
-        names.push(name);
+        names.push(name.escape_ascii().to_string());
     }
     if names.is_empty() {
         return Ok(());

@@ -23,7 +23,7 @@ use super::directive::{Directive, Flags, find};
 use super::elsewhere::{self, Later};
 use super::kind::Reject;
 use super::special::os_error_text;
-use super::texts::{Text, Texts};
+use super::texts::{ROLE, Text, Texts};
 use super::topic::pool_beside;
 use super::{Added, Config, Settings};
 
@@ -60,7 +60,7 @@ pub struct Startup {
     pub config: Config,
     /// The absolute path of the configuration file, which CONFIG REWRITE writes.
     pub file: Option<PathBuf>,
-    /// The arguments of all `user` lines.
+    /// The arguments of all `user` lines. Those of `role` lines are among them, with the name `role NAME`.
     pub users: Vec<Vec<Vec<u8>>>,
     /// Commands to rename, and their new names; an empty name removes the command.
     pub renames: Vec<(Vec<u8>, Vec<u8>)>,
@@ -298,6 +298,9 @@ impl Loader<'_, '_> {
             (b"include", [pattern]) => self.include(pattern),
             (b"rename-command", [old, new]) => Ok(self.rename(old, new)?),
             (b"user", [_, ..]) => Ok(self.add_user(values)?),
+            (b"role", [name, rules @ ..]) => {
+                Ok(self.add_user(&[&[[ROLE, name].concat()], rules].concat())?)
+            }
             (b"loadmodule", [path, ..]) if !elsewhere::is_built_in(path) => {
                 Err(Reject::from("EagleDB does not load modules").into())
             }

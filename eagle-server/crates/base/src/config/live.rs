@@ -142,7 +142,7 @@ impl Live {
 
     /// Updates `file` with the present values; see [`rewrite()`](super::rewrite::rewrite).
     pub fn rewrite(&self, file: &Path, users: &[Vec<u8>], forces_all: bool) -> io::Result<()> {
-        self.rewrite_among(&mut Texts::default(), file, users, forces_all)
+        self.rewrite_among(&mut Texts::default(), file, [&[], users], forces_all)
     }
 
     /// As [`Live::rewrite`]. `texts` describes the whole configuration, and gets the new main file.
@@ -151,11 +151,11 @@ impl Live {
         &self,
         texts: &mut Texts,
         file: &Path,
-        users: &[Vec<u8>],
+        roles_and_users: [&[Vec<u8>]; 2],
         forces_all: bool,
     ) -> io::Result<()> {
         let _writing = self.writing.lock();
-        rewrite_all(file, &self.settings(), users, forces_all, texts)
+        rewrite_all(file, &self.settings(), roles_and_users, forces_all, texts)
     }
 
     /// The present values. Cheap; keep the result for one command, not for the life of a connection.

@@ -42,7 +42,7 @@ pub fn rewrite(
     rewrite_all(
         path,
         &config.clone().into(),
-        users,
+        [&[], users],
         forces_all,
         &mut Texts::default(),
     )
@@ -52,7 +52,7 @@ pub fn rewrite(
 pub(super) fn rewrite_all(
     path: &Path,
     settings: &Settings,
-    users: &[Vec<u8>],
+    roles_and_users: [&[Vec<u8>]; 2],
     forces_all: bool,
     texts: &mut Texts,
 ) -> io::Result<()> {
@@ -64,7 +64,7 @@ pub(super) fn rewrite_all(
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         Err(error) => return Err(error),
     };
-    let mut text = rewritten(&old, settings, users, forces_all, &texts.others);
+    let mut text = rewritten(&old, settings, roles_and_users, forces_all, &texts.others);
     let added = &settings.added;
     if added.preset.preset != Preset::None || added.sharing.cluster_sharing {
         let (main, others) = (Text::of_file(path, &text), texts.others.clone());
@@ -84,7 +84,7 @@ pub(super) fn rewrite_all(
 fn rewritten(
     old: &[u8],
     settings: &Settings,
-    users: &[Vec<u8>],
+    roles_and_users: [&[Vec<u8>]; 2],
     forces_all: bool,
     others: &[Text],
 ) -> Vec<u8> {
@@ -105,11 +105,13 @@ fn rewritten(
         }
         page.put(directive.name, lines, forces_all);
     }
-    let users = users.iter().map(|words| Line {
-        words: words.clone(),
-        forced: true,
-    });
-    page.put("user", users.collect(), forces_all);
+    for (name, lines) in ["role", "user"].into_iter().zip(roles_and_users) {
+        let lines = lines.iter().map(|words| Line {
+            words: words.clone(),
+            forced: true,
+        });
+        page.put(name, lines.collect(), forces_all);
+    }
     page.into_text()
 }
 
@@ -246,7 +248,7 @@ mod tests {
 
     /// Sets directives like CONFIG SET.
     fn rewritten(old: &[u8], config: &Config, users: &[Vec<u8>], forces_all: bool) -> Vec<u8> {
-        super::rewritten(old, &config.clone().into(), users, forces_all, &[])
+        super::rewritten(old, &config.clone().into(), [&[], users], forces_all, &[])
     }
 
     fn assignments(config: &mut Config, pairs: &[(&str, &str)]) {

@@ -13,6 +13,9 @@ use zeroize::Zeroizing;
 /// The beginning of the comment that holds a [`Revision`].
 pub(super) const REVISION: &[u8] = b"# EagleDB revision ";
 
+/// Where ACL roles are listed among users, the name of a role begins with this. No user can have such a name.
+pub const ROLE: &[u8] = b"role ";
+
 /// What CONFIG REWRITE notes in a comment of the file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Revision {
@@ -51,7 +54,7 @@ pub struct Text {
     pub modified_ms: Option<u64>,
     /// The digest of the name and all bytes.
     pub digest: u64,
-    /// The digests of the lines, by the name of the user.
+    /// The digests of the lines, by the name of the user or role.
     pub users: BTreeMap<Vec<u8>, u64>,
     /// The same by the main name of the directive. Several lines have one digest.
     pub directives: BTreeMap<Vec<u8>, u64>,
@@ -109,6 +112,9 @@ impl Text {
                             |rule: &&Vec<u8>| matches!(&rule[..], [b'#' | b'>', ..] | b"nopass");
                         text.default_passwords = digest(1, rules.iter().filter(is_password));
                     }
+                }
+                [keyword, role, rules @ ..] if keyword.eq_ignore_ascii_case(b"role") => {
+                    text.users.insert([ROLE, role].concat(), digest(1, rules));
                 }
                 [name, values @ ..] => {
                     if let Some(directive) = find(&name.to_ascii_lowercase()) {

@@ -7,7 +7,7 @@ use crate::command::request::errors::{self, CommandError, subcommand_syntax};
 use crate::command::request::permission;
 use crate::command::request::spec::{Command, Docs};
 use crate::command::request::table::{Lookup, table};
-use eagle_acl::{Denial, Numbered, Selector};
+use eagle_acl::{Denial, Numbered, Selector, User, roles_of};
 use eagle_base::config::Manners;
 use eagle_core::resp::Writer;
 use eagle_core::text::c_string::c_string;
@@ -45,7 +45,7 @@ fn users(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     Ok(Flow::Done)
 }
 
-/// ACL LIST -- all users, in the format of the configuration file.
+/// ACL LIST -- all roles and users, in the format of the configuration file.
 pub(super) const LIST: Command = admin(
     "list",
     2,
@@ -55,8 +55,11 @@ pub(super) const LIST: Command = admin(
 );
 
 fn list(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    let lines = cx.node.acl.lines();
-    cx.out.array(lines.len());
+    let (roles, lines) = (cx.node.acl.role_lines(), cx.node.acl.lines());
+    cx.out.array(roles.len() + lines.len());
+    for line in roles {
+        cx.out.bulk_parts(&[b"role ", &line]);
+    }
     for line in lines {
         cx.out.bulk_parts(&[b"user ", &line]);
     }
@@ -87,7 +90,10 @@ fn getuser(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     };
     let user = identity.user();
     let manners = cx.config.manners();
-    cx.out.map(3 + selector_fields(user.root(), manners));
+    // The servers of the dialects have no roles, so the field appears only if it is needed.
+    let roles = Some(roles_of(&user)).filter(|roles| !roles.is_empty());
+    let fields = permission_fields(&user, manners) + usize::from(roles.is_some());
+    cx.out.map(2 + fields);
     cx.out.bulk("flags");
     let flags = user.flags_in(manners);
     cx.out.set(flags.len());
@@ -96,14 +102,29 @@ fn getuser(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let hashes = user.password_hashes();
     cx.out.array(hashes.len());
     hashes.iter().for_each(|hash| cx.out.bulk(hash));
-    reply_selector(cx.out, user.root(), manners);
-    cx.out.bulk("selectors");
-    cx.out.array(user.further_selectors().len());
-    for selector in user.further_selectors() {
-        cx.out.map(selector_fields(selector, manners));
-        reply_selector(cx.out, selector, manners);
+    reply_permissions(cx.out, &user, manners);
+    if let Some(roles) = roles {
+        cx.out.bulk("roles");
+        cx.out.array(roles.len());
+        roles.iter().for_each(|name| cx.out.bulk(name));
     }
     Ok(Flow::Done)
+}
+
+/// How many fields [`reply_permissions`] writes.
+pub(super) fn permission_fields(user: &User, manners: &Manners) -> usize {
+    selector_fields(user.root(), manners) + 1
+}
+
+/// Writes the fields that users and roles have in common.
+pub(super) fn reply_permissions(out: &mut Writer, user: &User, manners: &Manners) {
+    reply_selector(out, user.root(), manners);
+    out.bulk("selectors");
+    out.array(user.further_selectors().len());
+    for selector in user.further_selectors() {
+        out.map(selector_fields(selector, manners));
+        reply_selector(out, selector, manners);
+    }
 }
 
 fn shows_databases(selector: &Selector, manners: &Manners) -> bool {

@@ -10,7 +10,7 @@ use crate::command::service::sharing::{
 };
 use crate::node::Node;
 use bytes::Bytes;
-use eagle_acl::{Acl, Identity, User};
+use eagle_acl::{Identity, User};
 use eagle_base::config::topic::PubsubDefault;
 use eagle_cluster::sharing::{self, Key, Kind};
 use std::sync::Arc;
@@ -66,12 +66,12 @@ fn setuser(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
 }
 
-fn key_of(name: &[u8]) -> Key {
+pub(super) fn key_of(name: &[u8]) -> Key {
     (Kind::User, Bytes::copy_from_slice(name))
 }
 
-/// Works out the new rules on a copy of the user, so that they are stored before they are in force.
-fn set_shared_user(
+/// Works out the new rules on a copy of the user or role, so that they are stored before they are in force.
+pub(super) fn set_shared_user(
     cx: &mut Context<'_>,
     mut recorder: Recorder<'_>,
     name: &[u8],
@@ -81,18 +81,8 @@ fn set_shared_user(
     let (acl, own) = (&cx.node.acl, Some(cx.session.info.id));
     // A change of another node may have arrived a moment ago.
     cx.session.closing |= apply_values(cx.node, &mut recorder.state, own);
-    let draft = Acl::new(acl.catalogue()).showing(cx.config.manners());
-    if let Some(present) = acl.rules_of(name) {
-        let words = present.split(|byte| *byte == b' ');
-        let words: Vec<&[u8]> = std::iter::once(&b"reset"[..]).chain(words).collect();
-        draft
-            .set(name, &words, false, |_, _, _| ())
-            .map_err(refused)?;
-    }
-    draft
-        .set(name, rules, new_users_hear_all(cx), |_, _, _| ())
-        .map_err(refused)?;
-    recorder.record(vec![(key_of(name), draft.rules_of(name).map(Bytes::from))])?;
+    let rules = acl.preview(name, rules, new_users_hear_all(cx));
+    recorder.record(vec![(key_of(name), Some(rules.map_err(refused)?.into()))])?;
     cx.session.closing |= apply_values(cx.node, &mut recorder.state, own);
     match recorder.state.problems.get(&key_of(name)) {
         Some(why) => Err(refused(why.clone().into_bytes())),
@@ -101,7 +91,7 @@ fn set_shared_user(
 }
 
 /// Whether newly created users may use all channels.
-fn new_users_hear_all(cx: &Context<'_>) -> bool {
+pub(super) fn new_users_hear_all(cx: &Context<'_>) -> bool {
     cx.config.security.acl_pubsub_default == PubsubDefault::AllChannels
 }
 
@@ -112,7 +102,7 @@ fn has_spaces(name: &[u8]) -> bool {
 
 /// Disconnects the clients of `identity` that subscribe to something their new rules no longer allow. Returns whether
 /// the client `own` is one of them.
-fn end_subscribers(node: &Node, own: u64, identity: &Arc<Identity>, new: &User) -> bool {
+pub(super) fn end_subscribers(node: &Node, own: u64, identity: &Arc<Identity>, new: &User) -> bool {
     let mut kills_itself = false;
     for client in node.clients.of_user(identity) {
         if !is_hearing_too_much(&client, new) {
@@ -152,12 +142,8 @@ fn deluser(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let mut recorder = Recorder::of(cx)?;
     if let Some(recorder) = &mut recorder {
         // Also for a name that is unknown here: other nodes may have that user.
-        recorder.record(
-            args.rest()
-                .iter()
-                .map(|name| (key_of(name), None))
-                .collect(),
-        )?;
+        let names = args.rest().iter().filter(|name| !has_spaces(name));
+        recorder.record(names.map(|name| (key_of(name), None)).collect())?;
     }
     let gone = cx.node.acl.delete(args.rest());
     end_connections(cx, &gone);

@@ -2,6 +2,7 @@
 
 mod inquire;
 mod manage;
+mod roles;
 
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
@@ -22,15 +23,19 @@ const ACL: Command = Command::new(
 )
 .subcommands(&[
     &inquire::CAT,
+    &roles::DELROLE,
     &manage::DELUSER,
     &inquire::DRYRUN,
     &inquire::GENPASS,
+    &roles::GETROLE,
     &inquire::GETUSER,
     &HELP,
     &inquire::LIST,
     &manage::LOAD,
     &inquire::LOG,
+    &roles::ROLES,
     &manage::SAVE,
+    &roles::SETROLE,
     &manage::SETUSER,
     &inquire::USERS,
     &inquire::WHOAMI,

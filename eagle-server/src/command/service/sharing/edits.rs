@@ -5,6 +5,7 @@ use super::{differences, secret, texts};
 use crate::node::{Node, unix_ms};
 use crate::session::ClientInfo;
 use bytes::Bytes;
+use eagle_base::config::texts::ROLE;
 use eagle_base::config::{Caller, directive};
 use eagle_base::log::user_data;
 use eagle_cluster::Cluster;
@@ -58,10 +59,12 @@ pub(super) fn open(node: &Node, state: &mut State) -> Option<Catalogue> {
 }
 
 fn values(node: &Node) -> Values {
-    let users = node.acl.all();
-    let users = users.iter().filter_map(|user| {
-        let key = (Kind::User, Bytes::copy_from_slice(user.name()));
-        Some((key, node.acl.rules_of(user.name())?.into()))
+    let (users, roles) = (node.acl.all(), node.acl.role_names());
+    let names = users.iter().map(|user| user.name().to_vec());
+    let names = names.chain(roles.iter().map(|name| [ROLE, name].concat()));
+    let users = names.filter_map(|name| {
+        let rules = node.acl.rules_of(&name)?;
+        Some(((Kind::User, name.into()), rules.into()))
     });
     let password = Bytes::copy_from_slice(node.config.load().security.requirepass.as_bytes());
     users.chain([(PASSWORD, password)]).collect()

@@ -3,7 +3,7 @@
 use crate::node::Node;
 use eagle_acl::Acl;
 use eagle_base::config::file::TEXT_BYTES_MAX;
-use eagle_base::config::texts::{Text, Texts};
+use eagle_base::config::texts::{ROLE, Text, Texts};
 use eagle_core::text::plain::plain;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -75,15 +75,17 @@ pub(super) fn rewrite(
         (texts.others).retain(|text| text.name != Path::new(Text::OPTIONS));
     }
     // Users from an ACL file do not belong in the configuration file.
-    let mut users = match node.config.load().security.aclfile.is_empty() {
-        true => node.acl.lines(),
-        false => Vec::new(),
+    let [mut roles, mut users] = match node.config.load().security.aclfile.is_empty() {
+        true => [node.acl.role_lines(), node.acl.lines()],
+        false => Default::default(),
     };
-    users.retain(|line| {
-        let name = line.split(|byte| *byte == b' ').next();
-        name.and_then(|name| texts.other_with_user(name)).is_none()
-    });
-    node.config.rewrite_among(texts, file, &users, forces_all)?;
+    for (start, lines) in [(ROLE, &mut roles), (b"", &mut users)] {
+        lines.retain(|line| {
+            let name = line.split(|byte| *byte == b' ').next().unwrap_or_default();
+            texts.other_with_user(&[start, name].concat()).is_none()
+        });
+    }
+    (node.config).rewrite_among(texts, file, [&roles, &users], forces_all)?;
     let changed = known.other_users.iter().filter_map(|(name, digest)| {
         let text = texts.other_with_user(name)?;
         let rules = node.acl.rules_of(name).unwrap_or_default();

@@ -208,24 +208,16 @@ fn apply_setting(node: &Node, name: &[u8], value: &[u8]) -> Result<(), String> {
     outcome.map_err(|error| error.to_string())
 }
 
-/// Replaces or deletes a user, and calls `end` for each client that must be disconnected.
+/// Replaces or deletes a user or a role, and calls `end` for each client that must be disconnected.
 pub(super) fn apply_user(
     node: &Node,
     name: &[u8],
     rules: Option<&[u8]>,
     end: &mut impl FnMut(&Arc<ClientInfo>),
 ) -> Result<(), String> {
-    let Some(rules) = rules else {
-        for identity in node.acl.delete(&[name]) {
-            node.clients.of_user(&identity).iter().for_each(&mut *end);
-        }
-        return Ok(());
-    };
-    if node.acl.rules_of(name).as_deref() == Some(rules) {
+    if node.acl.rules_of(name).as_deref() == rules {
         return Ok(());
     }
-    let words = rules.split(|byte| *byte == b' ');
-    let words: Vec<&[u8]> = std::iter::once(&b"reset"[..]).chain(words).collect();
     let changed = |identity: &Arc<Identity>, old: &User, new: &User| {
         if !new.keeps_channels_of(old) {
             node.clients
@@ -235,9 +227,12 @@ pub(super) fn apply_user(
                 .for_each(&mut *end);
         }
     };
-    let outcome = node.acl.set(name, &words, false, changed);
+    let outcome = node.acl.restore(name, rules, changed);
     node.blocked.rights_changed.notify_waiters();
-    outcome.map_err(|error| one_line(&error))
+    if let Some(deleted) = outcome.map_err(|error| one_line(&error))? {
+        node.clients.of_user(&deleted).iter().for_each(end);
+    }
+    Ok(())
 }
 
 /// Whether a client subscribes to something that these rules do not allow. A client that subscribes after this check locks its

@@ -1,0 +1,156 @@
+//! Roles, as in Valkey 9.2: named sets of permissions that users hold in addition to their own.
+//!
+//! Each user has a copy of the selectors of its roles, so the check of a request looks nothing up. A change of a role replaces its holders.
+//!
+//! Where roles and users are listed together, a role goes by its *entry name*, `role NAME`. No user can have that name.
+
+use super::identity::Identity;
+use super::user::User;
+use super::users::{Acl, apply_all};
+use eagle_base::config::texts::ROLE;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The permissions of each role. They have the form of a user that cannot log in.
+pub(super) type Roles = BTreeMap<Box<[u8]>, Arc<User>>;
+
+/// Why a role cannot have this name. A name must survive a configuration file and the rule `role=`.
+pub(super) fn check_name(name: &[u8]) -> Result<(), &'static str> {
+    let is_special = |byte: &u8| b"\"'\\,".contains(byte);
+    if name.is_empty() {
+        Err("Role names can't be empty")
+    } else if super::selector::has_spaces(name) {
+        Err("Role names can't contain spaces or null characters")
+    } else if name.iter().any(is_special) {
+        Err("Role names can't contain quotes or backslashes or commas")
+    } else {
+        Ok(())
+    }
+}
+
+/// Gives `user` the present permissions of its roles. The error names a role that does not exist; the others are given all the same.
+pub(super) fn resolve(user: &mut User, roles: &Roles) -> Result<(), Vec<u8>> {
+    let found = user.roles.iter().filter_map(|name| roles.get(name));
+    user.inherited = found.flat_map(|role| role.selectors().cloned()).collect();
+    match user.roles.iter().find(|name| !roles.contains_key(*name)) {
+        Some(name) => Err([b"The role does not exist: '", &**name, b"'"].concat()),
+        None => Ok(()),
+    }
+}
+
+/// The names of the roles that `user` holds.
+pub fn roles_of(user: &User) -> &[Box<[u8]>] {
+    &user.roles
+}
+
+#[doc(hidden)]
+impl Acl {
+    /// The permissions of a role.
+    pub fn role(&self, name: &[u8]) -> Option<Arc<User>> {
+        self.roles.read().get(name).cloned()
+    }
+
+    /// The names of all roles, sorted.
+    pub fn role_names(&self) -> Vec<Box<[u8]>> {
+        self.roles.read().keys().cloned().collect()
+    }
+
+    /// A line for each role that recreates it, without the word `role`.
+    pub fn role_lines(&self) -> Vec<Vec<u8>> {
+        let roles = self.roles.read();
+        let lines = roles.iter().map(|(name, role)| {
+            [
+                name,
+                &b" "[..],
+                &role.permissions_in(self.catalogue(), self.manners),
+            ]
+            .concat()
+        });
+        lines.collect()
+    }
+
+    /// The first of these roles that a user holds.
+    pub fn first_held_role(&self, names: &[&[u8]]) -> Option<Box<[u8]>> {
+        let names = BTreeSet::from_iter(names.iter().copied());
+        self.all().iter().find_map(|identity| {
+            let user = identity.user();
+            let mut held = user.roles.iter();
+            held.find(|name| names.contains(&name[..])).cloned()
+        })
+    }
+
+    /// The rules of a role as [`Acl::restore`] takes them. They begin with a word that releases without roles refuse.
+    pub(super) fn entry_of_role(&self, role: &User) -> Vec<u8> {
+        [ROLE, &role.permissions_in(self.catalogue(), self.manners)].concat()
+    }
+
+    /// What `rules` make of the role `name`, or of a new one if `is_reset`.
+    pub(super) fn draft_role(
+        &self,
+        name: &[u8],
+        rules: &[&[u8]],
+        all_channels: bool,
+        is_reset: bool,
+    ) -> Result<User, Vec<u8>> {
+        check_name(name)?;
+        let setting = self.setting(all_channels);
+        let present = self.role(name).filter(|_| !is_reset);
+        let mut role = present.map_or_else(|| User::new(setting), Arc::unwrap_or_clone);
+        apply_all("SETROLE", rules, |rule| {
+            role.apply_permission(setting, rule)
+        })?;
+        Ok(role)
+    }
+
+    /// Changes or creates a role, applying all `rules` or none. Calls `changed` as [`Acl::set`] does, for each of its holders.
+    pub fn set_role(
+        &self,
+        name: &[u8],
+        rules: &[&[u8]],
+        all_channels: bool,
+        changed: impl FnMut(&Arc<Identity>, &User, &User),
+    ) -> Result<(), Vec<u8>> {
+        let users = self.change();
+        let role = self.draft_role(name, rules, all_channels, false)?;
+        self.replace_role(&users, name, Some(role), changed);
+        Ok(())
+    }
+
+    /// Deletes roles, and returns how many existed. If a user holds one of them, it deletes none, and returns that one.
+    pub fn delete_roles(&self, names: &[&[u8]]) -> Result<usize, Box<[u8]>> {
+        let users = self.change();
+        let asked = BTreeSet::from_iter(names.iter().copied());
+        for identity in users.values() {
+            let user = identity.user();
+            if let Some(held) = user.roles.iter().find(|name| asked.contains(&name[..])) {
+                return Err(held.clone());
+            }
+        }
+        let mut roles = self.roles.write();
+        Ok(asked.iter().filter_map(|name| roles.remove(*name)).count())
+    }
+
+    pub(super) fn replace_role(
+        &self,
+        users: &BTreeMap<Box<[u8]>, Arc<Identity>>,
+        name: &[u8],
+        role: Option<User>,
+        mut changed: impl FnMut(&Arc<Identity>, &User, &User),
+    ) {
+        let mut roles = self.roles.write();
+        match role {
+            Some(role) => roles.insert(name.into(), Arc::new(role)),
+            None => roles.remove(name),
+        };
+        for identity in users.values() {
+            let old = identity.user();
+            if old.roles.iter().any(|held| **held == *name) {
+                let mut user = User::clone(&old);
+                // A shared role may be deleted while another node gives it to a user. It then grants nothing.
+                let _ = resolve(&mut user, &roles);
+                identity.replace(user);
+                changed(identity, &old, &identity.user());
+            }
+        }
+    }
+}
