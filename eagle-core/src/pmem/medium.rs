@@ -91,7 +91,9 @@ pub struct Medium {
     /// All bytes are such, also those that the pool grows by.
     is_plain: AtomicBool,
     is_paging: AtomicBool,
-    /// Locked while any of the four above changes.
+    /// The number of [verified reads](super::seals::VerifiedRead) in progress. While there is one, no bytes are read without more ado.
+    verified_reads: AtomicU64,
+    /// Locked while any of the five above changes.
     pass: Mutex<Pass>,
     seals: Seals,
     /// Made when it is first turned on.
@@ -116,6 +118,7 @@ impl Medium {
             plain_end: AtomicU64::new(end),
             is_plain: AtomicBool::new(true),
             is_paging: AtomicBool::new(false),
+            verified_reads: AtomicU64::new(0),
             pass: Mutex::new(Pass::DONE),
             seals,
             paging: OnceLock::new(),
@@ -189,14 +192,25 @@ impl Medium {
         let result = change(pass);
         let is_guarded = self.is_paging.load(Ordering::Relaxed) || self.seals.damage().is_some();
         let checked_end = if is_guarded { 0 } else { pass.at };
-        self.plain_end
-            .store(self.end().min(checked_end), Ordering::Release);
+        let plain_end = match self.verified_reads.load(Ordering::Relaxed) {
+            0 => self.end().min(checked_end),
+            _ => 0,
+        };
+        self.plain_end.store(plain_end, Ordering::Release);
         self.is_plain
             .store(checked_end == u64::MAX, Ordering::Relaxed);
         result
     }
 
-    /// Whether no access can find damage.
+    /// Notes that a verified read begins or ends.
+    pub(super) fn count_verified_read(&self, begins: bool) {
+        self.change_pass(|_| match begins {
+            true => self.verified_reads.fetch_add(1, Ordering::Relaxed),
+            false => self.verified_reads.fetch_sub(1, Ordering::Relaxed),
+        });
+    }
+
+    /// Whether no access can find damage, apart from a verified read.
     #[inline]
     pub fn is_plain(&self) -> bool {
         self.is_plain.load(Ordering::Relaxed)
@@ -252,8 +266,16 @@ impl Medium {
     #[inline(never)]
     fn prepare_read(&self, at: Offset, len: usize) {
         self.note_access(at, len);
-        let checked = self.sealer().check(at.raw()..at.raw() + len as u64);
-        checked.unwrap_or_else(Damaged::unwind);
+        self.check_seals(at, len).unwrap_or_else(Damaged::unwind);
+    }
+
+    fn check_seals(&self, at: Offset, len: usize) -> Result<(), Damaged> {
+        let (sealer, bytes) = (self.sealer(), at.raw()..at.raw() + len as u64);
+        // Another thread's verified read may be the only reason for the slow path.
+        match sealer.doubt_if_verifying(&bytes) || !self.is_plain() {
+            true => sealer.check(bytes),
+            false => Ok(()),
+        }
     }
 
     /// Damage is noted in any case. The write is unwound for it only if it `is_fresh`.
@@ -280,7 +302,7 @@ impl Medium {
             return Ok(());
         }
         self.check_bounds(at, len);
-        self.sealer().check(at.raw()..at.raw() + len as u64)
+        self.check_seals(at, len)
     }
 
     /// The address of a range that is about to be read.

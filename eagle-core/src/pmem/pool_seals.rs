@@ -107,6 +107,15 @@ impl PoolSeals<'_> {
         is_paged
     }
 
+    /// Runs `read`, and verifies the checksum of each block that it reads, even if the block was verified before. Other threads' accesses
+    /// are slower meanwhile. A paged pool needs none of that, because it verifies each block that comes back from the disk.
+    #[doc(hidden)]
+    pub fn verified<T>(&self, read: impl FnOnce() -> T) -> Result<T, Damaged> {
+        let is_needed = self.are_kept() && !self.pool.is_paging();
+        let _read = is_needed.then(|| super::seals::VerifiedRead::begin(self.pool.medium()));
+        super::try_undamaged(read)
+    }
+
     /// The number of damaged bytes found in free space and in stored search indexes. Such damage loses no data, so it does not count as
     /// [`PoolSeals::damage`].
     pub fn harmless_bytes(&self) -> u64 {

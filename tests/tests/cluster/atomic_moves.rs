@@ -310,3 +310,66 @@ fn the_target_fetches_slots_as_redis_8_does() {
     assert_eq!(at(&cluster, 1, "DBSIZE").int(), 0);
     at(&cluster, 1, "CLUSTER SETSLOT 3300 STABLE TIMEOUT 10").assert_ok();
 }
+
+#[test]
+fn groups_keep_their_pending_entries_that_were_deleted() {
+    const FILL: &str = "for i = 1, ARGV[1] do redis.call('XADD', KEYS[1], i .. '-1', 'f', string.rep('v', 40)) end \
+        redis.call('XGROUP', 'CREATE', KEYS[1], 'all', 0) redis.call('XGROUP', 'CREATE', KEYS[1], 'some', 4) \
+        redis.call('XREADGROUP', 'GROUP', 'all', 'a', 'STREAMS', KEYS[1], '>') \
+        redis.call('XREADGROUP', 'GROUP', 'some', 'b', 'COUNT', 3, 'STREAMS', KEYS[1], '>') \
+        redis.call('XDEL', KEYS[1], '5-1', '9-1', ARGV[1] .. '-1') redis.call('XTRIM', KEYS[1], 'MINID', ARGV[2])";
+    let cluster = cluster();
+    let streams = [
+        ("small", 20, 3),
+        ("emptied", 20, 99),
+        ("recounted", 20, 7),
+        ("large", 12_000, 2000),
+    ];
+    for (name, entries, first) in streams {
+        let words = [
+            format!("{{b}}{name}"),
+            entries.to_string(),
+            first.to_string(),
+        ];
+        let eval = ["EVAL", FILL, "1", &words[0], &words[1], &words[2]];
+        assert!(cluster.nodes[0].client().call(&eval).is_nil());
+    }
+    // A stream from a snapshot of Redis 6 counts only its present entries as added.
+    at(
+        &cluster,
+        0,
+        "XGROUP SETID {b}recounted all 20-1 ENTRIESREAD 12",
+    )
+    .assert_ok();
+    at(&cluster, 0, "XSETID {b}recounted 20-1 ENTRIESADDED 12").assert_ok();
+    let (mut client, mut deleted) = (cluster.client(), 0);
+    let contents = |node, name| {
+        let lines = [
+            "XINFO STREAM #",
+            "XINFO GROUPS #",
+            "XPENDING # all",
+            "XPENDING # some",
+        ];
+        let ask = |line: &str| at(&cluster, node, &line.replace('#', &format!("{{b}}{name}")));
+        lines.map(|line| match ask(line) {
+            // The number of nodes may differ.
+            Reply::Array(items) if line == lines[0] => {
+                Reply::Array([&items[..2], &items[6..]].concat())
+            }
+            reply => reply,
+        })
+    };
+    let before = streams.map(|(name, ..)| contents(0, name));
+    let delete = |turn: usize| {
+        let id = format!("{}-1", 2001 + turn * 7919 % 9000);
+        deleted += client.call(&["XDEL", "{b}large", &id]).unwrap().int();
+    };
+    beside(delete, || {
+        begin(&cluster, 0, 1);
+        wait_state(&cluster.nodes[0], "success");
+    });
+    let after = streams.map(|(name, ..)| contents(1, name));
+    assert_eq!(after[..3], before[..3]);
+    assert_eq!(after[3][2..], before[3][2..]);
+    assert_eq!(at(&cluster, 1, "XLEN {b}large").int(), 10_000 - deleted);
+}

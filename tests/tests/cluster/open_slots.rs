@@ -93,3 +93,54 @@ fn a_move_goes_on_between_the_replicas_of_both_ends() {
         ["", ""]
     );
 }
+
+/// `redis-cli --cluster reshard` sends no TIMEOUT.
+#[test]
+fn with_lossless_failover_a_moved_key_stays_reachable_and_a_deleted_one_stays_deleted() {
+    let launch = Launch::eagledb()
+        .option("cluster-lossless", "yes")
+        .option("repl-diskless-sync-delay", "0");
+    let mut cluster = Cluster::create(vec![launch.clone(); 3]);
+    let [heir, absent] = [(); 2].map(|()| cluster.add_replica(launch.clone(), 0));
+    let ids: Vec<String> = (0..5).map(|node| cluster.id(node)).collect();
+    let set_slot = |cluster: &Cluster, node, action: &str, other: usize| {
+        let line = format!("CLUSTER SETSLOT {SLOT} {action} {}", ids[other]);
+        at(cluster, node, &line).assert_ok();
+    };
+    let wait_open = |cluster: &Cluster, node, open: &str| {
+        wait_until("the replica to know the open slots", PATIENCE, || {
+            open_slots(cluster, node) == open
+        });
+    };
+    at(&cluster, 0, "MSET {b}kept 1 {b}deleted 2").assert_ok();
+    set_slot(&cluster, 1, "IMPORTING", 0);
+    set_slot(&cluster, 0, "MIGRATING", 1);
+    let port = cluster.nodes[1].port();
+    let migrate = format!("MIGRATE 127.0.0.1 {port}  0 30000 KEYS {{b}}kept {{b}}deleted");
+    at(&cluster, 0, &migrate).assert_ok();
+    for replica in [heir, absent] {
+        wait_open(&cluster, replica, &format!("[{SLOT}->-{}]", ids[1]));
+    }
+    at(&cluster, heir, "CLUSTER FAILOVER").assert_ok();
+    wait_until("all nodes to know of the failover", PATIENCE, || {
+        (0..5).all(|node| cluster.flags(node, &ids[heir]).contains("master"))
+            && cluster.nodes[heir].client().info("role") == "master"
+    });
+    let mut client = cluster.client();
+    assert_eq!(client.call(&["GET", "{b}kept"]).unwrap().text(), "1");
+    assert_eq!(client.call(&["DEL", "{b}deleted"]).unwrap().int(), 1);
+
+    // A replica misses the end of the move, and returns without its data.
+    let pool = cluster.nodes[absent].pool_path().unwrap();
+    cluster.nodes[absent].kill9();
+    std::fs::remove_file(pool).unwrap();
+    let _ = std::fs::remove_file(cluster.nodes[absent].dir().join("dump.rdb"));
+    for node in [1, heir] {
+        set_slot(&cluster, node, "NODE", 1);
+    }
+    assert_eq!(at(&cluster, 1, "EXISTS {b}deleted").int(), 0);
+    cluster.nodes[absent].start();
+    for replica in [0, absent] {
+        wait_open(&cluster, replica, "");
+    }
+}

@@ -11,7 +11,7 @@ use eagledb_tests::damage::{FRAME_BYTES, PoolImage, flip, wait_sealed};
 use eagledb_tests::filling::{call, for_each};
 use eagledb_tests::replicas::number;
 use eagledb_tests::server::{Launch, Server, check_pool};
-use eagledb_tests::{Client, admin, wait_until};
+use eagledb_tests::{Client, Cluster, admin, moves, wait_until};
 
 const LONG: Duration = Duration::from_secs(60);
 
@@ -136,6 +136,48 @@ fn a_damaged_page_gets_into_no_copy() {
         copy((how, "0"));
     }
     copy(("snapshot", "4mb"));
+}
+
+#[test]
+fn a_damaged_page_moves_to_no_other_node() {
+    let large = "l".repeat(2 << 20) + BALANCE;
+    for (how, value) in [
+        ("DUMP", BALANCE),
+        ("DUMP", &large),
+        ("MIGRATE", BALANCE),
+        ("MIGRATE", &large),
+        ("atomic", BALANCE),
+        ("atomic", &large),
+    ] {
+        let launch = Launch::eagledb().option("save", "");
+        let cluster = Cluster::create(vec![launch; 3]);
+        let (source, target) = (&cluster.nodes[0], &cluster.nodes[1]);
+        let mut client = source.client();
+        set_period(source, 1);
+        client.call(&["SET", "{b}", value]).assert_ok();
+        let at = wait_sealed(source, BALANCE);
+        // From here on, the background check does not come back in time.
+        set_period(source, 86_400);
+        flip(&source.pool_path().unwrap(), at + 5);
+        let error = match how {
+            "DUMP" => call(&mut client, "DUMP {b}").expect_error(),
+            "MIGRATE" => {
+                let line = format!("CLUSTER SETSLOT 3300 IMPORTING {}", cluster.id(0));
+                call(&mut target.client(), &line).assert_ok();
+                let line = format!("MIGRATE 127.0.0.1 {} {{b}} 0 30000", target.port());
+                call(&mut client, &line).expect_error()
+            }
+            _ => {
+                moves::begin(&mut client, (3300, 3300), &cluster.id(1)).assert_ok();
+                moves::wait_state(source, "failed");
+                moves::field(source, "message")
+            }
+        };
+        assert!(error.contains("the pool is damaged"), "{how}: {error}");
+        wait_until("the target to have no key", LONG, || {
+            call(&mut target.client(), "CLUSTER COUNTKEYSINSLOT 3300").int() == 0
+        });
+    }
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use eagledb_tests::damage::reboot;
+use eagledb_tests::preset::Preset;
 use eagledb_tests::replicas::follow;
 use eagledb_tests::{Client, Cluster, KEYS_OF_ALL, Kind, Launch, Server, wait_until};
 
@@ -155,4 +157,32 @@ fn scripts_of_a_replica_ignore_maxmemory_as_its_commands_do() {
             );
         }
     }
+}
+
+#[test]
+fn a_promoted_replica_puts_its_own_clients_writes_into_its_files() {
+    let launch = Preset::Durable
+        .launch()
+        .option("repl-diskless-sync-delay", "0");
+    let primary = launch.clone().start();
+    let mut replica = launch.option("replica-read-only", "no").start();
+    follow(&replica, &primary);
+    let mut client = replica.client();
+    let wait_rewritten = |client: &mut Client| {
+        wait_until("the rewrite", PATIENCE, || {
+            let fields = ["aof_rewrite_scheduled", "aof_rewrite_in_progress"];
+            fields.iter().all(|field| client.info(field) == "0")
+        });
+    };
+    wait_rewritten(&mut client);
+    client.call(&["BGREWRITEAOF"]).assert_no_error();
+    wait_rewritten(&mut client);
+    client.call(&["SET", "early", "1"]).assert_ok();
+    client.call(&["REPLICAOF", "NO", "ONE"]).assert_ok();
+    wait_rewritten(&mut client);
+    let pool = replica.pool_path().unwrap();
+    replica.kill9();
+    reboot(&pool);
+    replica.start();
+    assert_eq!(replica.client().call(&["GET", "early"]).text(), "1");
 }

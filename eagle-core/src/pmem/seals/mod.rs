@@ -37,10 +37,12 @@ mod states;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod verified_read;
 
 pub use damage::{Damaged, try_undamaged};
 pub(super) use head::{HeadSums, correct_roots, renew_lanes};
 pub(super) use pass::Pass;
+pub(super) use verified_read::VerifiedRead;
 
 use super::layout::{FRAME_BYTES, Geometry};
 use super::{Offset, medium::Medium};

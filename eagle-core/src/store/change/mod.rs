@@ -405,20 +405,23 @@ impl<'a> Change<'_, 'a> {
     }
 
     /// Notes that clients blocked on a key should look at it, as it holds a value with this code now
-    /// ([`View::readied`](super::View::readied)). No client blocks on an extended type.
+    /// ([`View::readied`](super::View::readied)). An extended type has no `Kind`, so its key is listed with the lost ones.
     #[inline]
     pub(super) fn note_readied(&mut self, db: u8, key: &[u8], code: TypeCode) {
-        if self.keyspace.awaited().covers(key)
-            && let Some(kind) = code.kind()
-        {
-            let readied = &mut self.notes.rare_mut().readied;
-            readied.push(((db, key.into()), kind));
+        if self.keyspace.awaited().covers(key) {
+            let (notes, name) = (self.notes.rare_mut(), (db, key.into()));
+            match code.kind() {
+                Some(kind) => notes.readied.push((name, kind)),
+                None => notes.lost.push(name),
+            }
         }
     }
 
-    /// Notes that a stream is gone from a place ([`View::lost`](super::View::lost)).
+    /// Notes that a stream or an extended value is gone from a place ([`View::lost`](super::View::lost)).
     fn note_lost(&mut self, place: &Place<'_>, blob: &Blob) {
-        if blob.code() == TypeCode::Stream && self.keyspace.awaited().covers(place.key) {
+        if matches!(blob.code(), TypeCode::Stream | TypeCode::Extended)
+            && self.keyspace.awaited().covers(place.key)
+        {
             let name = (place.db, place.key.into());
             self.notes.rare_mut().lost.push(name);
         }

@@ -133,6 +133,9 @@ impl Index {
                 .collect()
         };
         let mut lists: Vec<_> = lists.iter().map(sets_of).collect();
+        if lists.is_empty() {
+            lists.push(self.keys.values().collect());
+        }
         lists.sort_by_cached_key(|sets| sets.iter().map(|keys| keys.len()).sum::<usize>());
         let is_in_others = |key: &&Arc<[u8]>| {
             lists[1..]

@@ -29,8 +29,8 @@ impl View<'_> {
         self.notes.rare().map_or(&[], |rare| &rare.readied)
     }
 
-    /// Streams that are gone or were replaced. Only some blocked clients need to know: those whose wait ends with the
-    /// stream (XREADGROUP).
+    /// Streams and extended values that are gone or were replaced, and new extended values. Only some blocked clients need to know:
+    /// those whose wait ends with the key (XREADGROUP, TS.READ).
     #[inline]
     pub fn lost(&self) -> &[(u8, Box<[u8]>)] {
         self.notes.rare().map_or(&[], |rare| &rare.lost)

@@ -13,7 +13,7 @@ use crate::command::request::spec::{
     Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope,
 };
 use crate::command::run::bulk::{self, Author, Changed};
-use crate::command::service::{foreign_keys, saving};
+use crate::command::service::{foreign_keys, pool_file, saving};
 use crate::node::{Node, unix_ms};
 use bytes::Bytes;
 use eagle_base::config::Config;
@@ -65,7 +65,9 @@ fn dump_command(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return Ok(dump_later(cx, key.to_vec()));
     }
     let format = saving::format(cx.node);
-    let dump = || payload_for(&cx.view, cx.db(), &entry, format, cx.compression());
+    let (view, db, compression) = (&cx.view, cx.db(), cx.compression());
+    let write = || payload_for(view, db, &entry, format, compression);
+    let dump = || verified(cx.node, view, db, key, write);
     let payload = eagle_budget::run(dump_limits(cx), dump)
         .map_err(|exceeded| cx.abort(budget::refusal(exceeded)))??;
     cx.out.bulk_owned(payload);
@@ -93,7 +95,8 @@ fn dump_later(cx: &Context<'_>, key: Vec<u8>) -> Flow {
             let view = node.keyspace.view(worker, &guard, access, unix_ms());
             let dumped = view.find(db, &key);
             let dumped = dumped.map(|entry| {
-                let dump = || payload_for(&view, db, &entry, format, compression);
+                let write = || payload_for(&view, db, &entry, format, compression);
+                let dump = || verified(node, &view, db, &key, write);
                 eagle_budget::run(limits, dump).map_err(budget::refusal)?
             });
             drop(view);
@@ -109,6 +112,22 @@ fn dump_later(cx: &Context<'_>, key: Vec<u8>) -> Flow {
         });
         dumped.await.unwrap_or_default()
     }))
+}
+
+/// Runs `write`, which serializes `key` for another server. Fails if a block of the key no longer matches its checksum.
+pub(super) fn verified(
+    node: &Node,
+    view: &View<'_>,
+    db: u8,
+    key: &[u8],
+    write: impl FnOnce() -> Result<Vec<u8>, CommandError>,
+) -> Result<Vec<u8>, CommandError> {
+    let written = node.keyspace.seals().verified(|| {
+        // The lookup reads the key's record, which has its expiry and may have its value.
+        std::hint::black_box(view.find(db, key));
+        write()
+    });
+    written.map_err(|damaged| pool_file::damaged(node, damaged))?
 }
 
 /// The value of `entry`, serialized for DUMP. `entry` is a key of `db` whose slot is locked.

@@ -2,7 +2,7 @@
 //! and deletes here the keys that the other server has accepted. The head of that module explains why no write is
 //! lost.
 
-use super::dump::portable;
+use super::dump::{portable, verified};
 use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome, reply_error};
 use crate::command::request::errors::{self, CommandError};
@@ -190,7 +190,7 @@ fn migrate(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
             let item = if cx.may_block && cx.view.is_bulky(db, key) {
                 None
             } else {
-                Some(item(&cx.view, db, &entry, compression)?)
+                Some(item(cx.node, &cx.view, db, &entry, compression)?)
             };
             let key = key.to_vec();
             chosen.push(Chosen { key, item });
@@ -263,15 +263,17 @@ struct Chosen {
 
 /// What is sent for `entry`. Its slot is locked.
 fn item(
+    node: &Node,
     view: &View<'_>,
     db: u8,
     entry: &KeyInfo<'_>,
     compression: Compression,
 ) -> Result<Item, CommandError> {
+    let write = || portable(view, db, entry, compression);
     Ok(Item {
         key: entry.key().to_vec(),
         expires_at_ms: entry.ttl_at(),
-        payload: portable(view, db, entry, compression)?,
+        payload: verified(node, view, db, entry.key(), write)?,
     })
 }
 
@@ -412,7 +414,7 @@ fn encode(
         let access = Access::Slots(&slot);
         let view = node.keyspace.view(worker, &guard, access, unix_ms());
         if let Some(entry) = view.find(db, &one.key) {
-            items.push(item(&view, db, &entry, compression)?);
+            items.push(item(node, &view, db, &entry, compression)?);
         }
     }
     Ok(items)

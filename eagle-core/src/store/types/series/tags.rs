@@ -41,8 +41,8 @@ impl Change<'_, '_> {
 }
 
 impl View<'_> {
-    /// The keys of one slot, or of all, that may be series with a tag of each list. They are sorted. Fails with the slots that need
-    /// [`View::index_series`] first.
+    /// The keys of one slot, or of all, that may be series with a tag of each list, or with any tag if there are no lists. They are
+    /// sorted. Fails with the slots that need [`View::index_series`] first.
     pub fn series_candidates(
         &self,
         lists: &[Vec<Vec<u8>>],

@@ -255,13 +255,15 @@ pub fn id_text(id: StreamId) -> Vec<u8> {
     format!("{}-{}", id.ms, id.seq).into_bytes()
 }
 
-/// Appends the requests that restore a stream's IDs, counters, consumer groups and idempotent producers.
-pub fn write_stream_state(out: &mut Vec<u8>, key: &[u8], stream: &StreamRef<'_>) {
+/// Appends the requests that restore a stream's consumer groups and idempotent producers.
+pub fn write_stream_groups(out: &mut Vec<u8>, key: &[u8], stream: &StreamRef<'_>) {
     StreamPosition::after_nodes().with_producers(true).visit(
         stream,
         &mut Budget::unlimited(),
         |part| {
-            write_stream_part(out, key, stream, part);
+            if !matches!(part, StreamPart::Ids) {
+                write_stream_part(out, key, stream, part);
+            }
         },
     );
 }
@@ -334,7 +336,8 @@ fn write_stream_part(
     }
 }
 
-fn write_stream_ids(out: &mut Vec<u8>, key: &[u8], stream: &StreamRef<'_>) {
+/// Appends the request that restores a stream's last ID and its counters.
+pub fn write_stream_ids(out: &mut Vec<u8>, key: &[u8], stream: &StreamRef<'_>) {
     let (last, added) = (
         id_text(stream.last_id()),
         stream.entries_added().to_string(),

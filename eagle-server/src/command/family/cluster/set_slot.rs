@@ -1,5 +1,5 @@
 //! CLUSTER SETSLOT, which Valkey sends to the replicas before it applies it: a failover then loses no move that is half
-//! done. So it is here in Valkey's dialect, and in any other if the command has a TIMEOUT.
+//! done. So it is here in Valkey's dialect, with lossless failover, and if the command has a TIMEOUT.
 
 use super::order::{order, take_slots};
 use super::{O_1, cluster, docs, refused};
@@ -8,6 +8,7 @@ use crate::command::request::blocking::milliseconds;
 use crate::command::request::context::{Context, Flow, Hold, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Scope};
+use crate::command::service::moves;
 use crate::command::service::replication::primary::ask_for_acks;
 use crate::repl::{Phase, Replica};
 use crate::session::ToldReplicas;
@@ -64,14 +65,16 @@ fn setslot(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         Some(timeout) => milliseconds(timeout, steady_ms())?,
         None => Some(steady_ms() + TIMEOUT_MS),
     };
-    if timeout.is_some() || cx.config.manners().sends_set_slot_to_replicas {
+    if timeout.is_some() || moves::shares_open_slots(cx.node) {
+        // Redis's tools expect no NOREPLICAS. Under lossless failover, a replica that lacks this command is not elected.
+        let may_refuse = timeout.is_some() || cx.config.manners().sends_set_slot_to_replicas;
         let told = told.filter(|told| told.request == in_stream(slot, action));
         let told = match told {
             None => tell_replicas(cx, slot, action, until_ms)?,
             Some(told) => Some(*told),
         };
         if let Some(flow) = told
-            .map(|told| wait_for_replicas(cx, told))
+            .map(|told| wait_for_replicas(cx, told, may_refuse))
             .transpose()?
             .flatten()
         {
@@ -145,6 +148,7 @@ fn tell_replicas(
 fn wait_for_replicas(
     cx: &mut Context<'_>,
     told: ToldReplicas,
+    may_refuse: bool,
 ) -> Result<Option<Flow>, CommandError> {
     let have_it = count_replicas(cx, |replica| replica.acked() >= told.position);
     if have_it >= told.replicas || cx.session.in_exec || cx.session.in_script {
@@ -154,7 +158,10 @@ fn wait_for_replicas(
         .until_ms
         .is_some_and(|until_ms| steady_ms() >= until_ms)
     {
-        return Err(errors::NO_REPLICAS);
+        return match may_refuse {
+            true => Err(errors::NO_REPLICAS),
+            false => Ok(None),
+        };
     }
     let wait_ms = steady_ms()
         .saturating_sub(told.since_ms)

@@ -124,7 +124,7 @@ impl<'a> Attempt<'a> {
     pub fn run(mut self) -> Result<Link<'a>, Failure> {
         let sent = try_undamaged(|| self.send_all());
         let sent = sent.and_then(|sent| self.node.keyspace.seals().damage().map_or(Ok(sent), Err));
-        let sent = sent.map_err(|damaged| Failure::Lasting(format!("Stopped, as {damaged}")))?;
+        let sent = sent.map_err(Failure::of_damage)?;
         match sent.and_then(|()| self.grant()) {
             Ok(()) => Ok(self.link),
             Err(Failure::Passing(cause, why)) if !self.heard.capability => {

@@ -28,7 +28,7 @@ use eagle_base::propagation::request;
 use eagle_cluster::SlotSet;
 use eagle_cluster::migrate::SlotClaim;
 use eagle_core::store::{
-    Access, DATABASES_MAX, KeyInfo, Passing, StoreError, Turn, ValueType, View, key_slot,
+    Access, DATABASES_MAX, KeyInfo, Kind, Passing, StoreError, Turn, ValueType, View, key_slot,
 };
 use eagle_persist::aof::requests::write_key;
 use eagle_rdb::{Format, VERSION_VALKEY};
@@ -176,10 +176,11 @@ impl<'a> Copier<'a> {
         let guard = node.keyspace.pin();
         let view = node.keyspace.look_with(locks, &guard, 0, LOCK_WAIT_MAX);
         let bytes_max = out.unsent().len() + STEP_BYTES;
-        let done = match stale {
+        let done = node.keyspace.seals().verified(|| match stale {
             Some(place) => self.progress.resend(node, &view, place, out, bytes_max),
             None => self.progress.walk(&view, slot, out, bytes_max),
-        };
+        });
+        let done = done.map_err(Failure::of_damage)?;
         done.map_err(|error| Failure::Lasting(format!("A key cannot be read: {error}")))
     }
 }
@@ -377,11 +378,8 @@ impl Large {
             }
         };
         let is_whole = pieces.send(view, db, key, out.of(db))?;
-        if let Some(at_ms) = entry.ttl_at().filter(|_| is_whole) {
-            request(
-                out.of(db),
-                &[b"PEXPIREAT", key, at_ms.to_string().as_bytes()],
-            );
+        if is_whole {
+            write_expiry(db, &entry, out);
         }
         self.pieces = Some((entry.value_type(), pieces));
         Ok(is_whole)
@@ -401,7 +399,21 @@ fn write_whole(
         request(out.of(db), &[b"UNLINK", entry.key()]);
     }
     note_type(view, db, entry, out);
-    write_key(out.of(db), view, db, entry)
+    if entry.kind() != Kind::Stream {
+        return write_key(out.of(db), view, db, entry);
+    }
+    // Only the pieces of a stream keep pending entries that were deleted.
+    let mut pieces = (types::of(entry).pieces)();
+    while !pieces.send(view, db, entry.key(), out.of(db))? {}
+    write_expiry(db, entry, out);
+    Ok(())
+}
+
+fn write_expiry(db: u8, entry: &KeyInfo<'_>, out: &mut Outgoing) {
+    if let Some(at_ms) = entry.ttl_at() {
+        let at_ms = at_ms.to_string();
+        request(out.of(db), &[b"PEXPIREAT", entry.key(), at_ms.as_bytes()]);
+    }
 }
 
 /// Notes if Valkey lacks the type, or a feature, of a key that is sent, to explain a refusal by the target.

@@ -34,6 +34,7 @@ mod watch;
 
 pub(in crate::command) use begin::{begin, forget_ended, has_keys, keep};
 pub(in crate::command) use libraries::dump_libraries;
+pub(in crate::command) use open_slots::shares_open_slots;
 pub(in crate::command) use pause::paused_slot;
 pub(in crate::command) use replicas::{announce, change_copies, hear_ping, hear_snapshot};
 pub(crate) use watch::pause_restored;
@@ -43,6 +44,7 @@ pub(in crate::command) use {copier::Copier, outgoing::Outgoing};
 
 use crate::node::Node;
 use eagle_cluster::moves::Job;
+use eagle_core::pmem::Damaged;
 use std::time::{Duration, Instant};
 
 /// Why an attempt has ended early.
@@ -54,6 +56,12 @@ pub(in crate::command) enum Failure {
     Lasting(String),
     /// The job was ended by others, or the server shuts down.
     Stopped,
+}
+
+impl Failure {
+    fn of_damage(damaged: Damaged) -> Failure {
+        Failure::Lasting(format!("Stopped, as {damaged}"))
+    }
 }
 
 /// The kind of a passing failure.

@@ -1,4 +1,4 @@
-//! Telling a new replica which slots are being moved key by key, in the dialect that sends CLUSTER SETSLOT to replicas.
+//! Telling a new replica which slots are being moved key by key, if this node sends CLUSTER SETSLOT to replicas.
 //!
 //! A replica that was not there at the time lacks these commands, and so does a former primary. If it were elected, it would
 //! answer for keys that have left, or send clients away from keys that have arrived. So the commands are sent again.
@@ -7,10 +7,30 @@ use crate::node::Node;
 use crate::repl::Phase;
 use crate::session::PausedBy;
 use eagle_base::clock::steady_ms;
+use eagle_base::config::topic::lossless::LosslessMode;
 use eagle_base::propagation::request;
 use eagle_cluster::Cluster;
 use eagle_cluster::config_file::OpenSlot;
 use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Whether replicas get each CLUSTER SETSLOT, also one without a TIMEOUT.
+pub(in crate::command) fn shares_open_slots(node: &Node) -> bool {
+    node.config.load().manners().sends_set_slot_to_replicas
+        || (node.config.added().load().lossless.cluster_lossless)
+            .is_some_and(|mode| mode != LosslessMode::No)
+}
+
+/// Closes all slots at a replica that has loaded a snapshot, and so may have missed the end of a move. Its primary sends the open ones again.
+pub(super) fn forget(node: &Node, cluster: &Arc<Cluster>) {
+    if shares_open_slots(node) {
+        cluster.act(|state, now_ms| {
+            for slot in state.open_slots().into_keys() {
+                state.follow_set_slot(slot.to_string().as_bytes(), &[b"STABLE"], now_ms);
+            }
+        });
+    }
+}
 
 /// What the replicas were told.
 #[derive(Default)]
@@ -26,9 +46,7 @@ impl Repeated {
     /// Sends the open slots if there is a new replica, and changes of the slots that were sent before.
     pub fn renew(&mut self, node: &Node, cluster: &Cluster) {
         // During a failover the stream must not grow, as its length has been announced.
-        if !node.config.load().manners().sends_set_slot_to_replicas
-            || node.pause.is_asked_by(PausedBy::Failover, steady_ms())
-        {
+        if !shares_open_slots(node) || node.pause.is_asked_by(PausedBy::Failover, steady_ms()) {
             return;
         }
         if node.following.is_replica() || cluster.topology().my_primary().is_some() {

@@ -81,6 +81,7 @@ pub(in crate::command) fn hear_snapshot(node: &Node, notes: &[(Vec<u8>, Vec<u8>)
     let Some(cluster) = &node.cluster else {
         return;
     };
+    super::open_slots::forget(node, cluster);
     let imports = notes.iter().filter(|(name, _)| name == IMPORT_NOTE);
     let imports = imports.filter_map(|(_, value)| {
         let (name, ranges) = str::from_utf8(value).ok()?.split_once(' ')?;

@@ -199,6 +199,10 @@ pub fn become_primary(node: &Node, guard: &Guard) {
     }
     node.following.stop();
     append_log::pause_until_base(node);
+    if node.append_log.is_on() && node.append_log.lacks_writes() {
+        // The writes of a writable replica's own clients now belong to the shard's data.
+        node.append_log.schedule_rewrite(false);
+    }
     note_configured(node, None);
     let cause = ancestry::cause_of_promotion(node);
     node.history.begin_term(&node.keyspace, guard, cause);
