@@ -124,6 +124,10 @@ fn every_command_with_keys_is_answered_as_by_the_owner() {
                         clear(&mut owner);
                         for tag in [FORWARDED, DIRECT] {
                             for line in before.split("; ").filter(|line| !line.is_empty()) {
+                                // A fieldset belongs to its connection.
+                                if line.starts_with("HIMPORT PREPARE") {
+                                    proxy.call(&words(line, tag)).assert_ok();
+                                }
                                 owner.call(&words(line, tag)).assert_no_error();
                             }
                         }
