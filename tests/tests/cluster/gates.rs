@@ -20,7 +20,7 @@ const OTHER_TAG: &str = "{foo}";
 const CALLING_SCRIPT: &str = "return redis.call(unpack(ARGV))";
 
 /// Commands without keys that gather the data of all shards.
-const GATHERING: [&str; 7] = [
+const GATHERING: [&str; 8] = [
     "DBSIZE",
     "KEYS *",
     "RANDOMKEY",
@@ -28,6 +28,7 @@ const GATHERING: [&str; 7] = [
     "TS.MGET FILTER a=1",
     "TS.MRANGE - + FILTER a=1",
     "TS.QUERYINDEX a=1",
+    "TS.QUERYLABELS LABELS",
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -472,6 +473,8 @@ fn for_each_blocked(cluster: &Cluster, check: impl Fn(Client, &str, &str)) {
                 "XADD {bar}a * f v"
             } else if case.name.starts_with("bz") {
                 "ZADD {bar}a 1 x 2 y"
+            } else if case.name == "ts.read" {
+                "TS.ADD {bar}a 1 2"
             } else {
                 "RPUSH {bar}a 1 2"
             };

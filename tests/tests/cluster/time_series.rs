@@ -1,6 +1,7 @@
 //! Time series in a cluster: queries by label, and rules whose slot moves.
 
 use super::move_pair::{PATIENCE, Pair, SLOT, run};
+use eagledb_tests::extremes::begin;
 use eagledb_tests::replicas::{follow, number, wait_online};
 use eagledb_tests::sketches::{must, must_run};
 use eagledb_tests::{Cluster, Launch, wait_until};
@@ -31,6 +32,9 @@ fn each_node_answers_as_one_server_or_fails() {
             run(&mut client, setting).assert_no_error();
             [
                 "TS.QUERYINDEX all=1 group!=2",
+                "TS.QUERYLABELS LABELS",
+                "TS.QUERYLABELS VALUES group FILTER all=1 group!=2",
+                "TS.MRANGE 7 7 EXCLUDEEMPTY FILTER all=1",
                 "TS.MGET WITHLABELS FILTER all=1",
                 "TS.MRANGE - + AGGREGATION min,max 5 FILTER group=(0,1)",
                 "TS.MREVRANGE - + COUNT 2 WITHLABELS FILTER all=1 GROUPBY group REDUCE std.s",
@@ -77,11 +81,17 @@ fn queries_keep_to_key_patterns_and_namespaces() {
         let mut client = node.client();
         must_run(
             &mut client,
-            &format!("ACL SETUSER reader{number} on nopass ~a +ts.mget +ts.queryindex"),
+            &format!(
+                "ACL SETUSER reader{number} on nopass ~a +ts.mget +ts.queryindex +ts.querylabels"
+            ),
         );
         must_run(&mut client, &format!("AUTH reader{number} any"));
         assert_eq!(
             format!("{:?}", must(&mut client, "TS.QUERYINDEX all=1")),
+            r#"["a"]"#
+        );
+        assert_eq!(
+            format!("{:?}", must(&mut client, "TS.QUERYLABELS VALUES name")),
             r#"["a"]"#
         );
         assert_eq!(must(&mut client, "TS.MGET FILTER name=a").items().len(), 1);
@@ -285,4 +295,41 @@ fn a_redis_replica_gets_a_snapshot_for_a_series_in_pieces() {
         line + &format!(" {{b}}k {time} {}", f64::from(time).sin())
     });
     assert_pieces_cause_a_snapshot("timeseries", &["TS.CREATE {b}k", &samples]);
+}
+
+#[test]
+fn a_read_waits_through_any_node() {
+    let cluster = Cluster::forwarding();
+    for (time, node) in cluster.nodes.iter().enumerate() {
+        let mut client = node.client();
+        let is_blocked = |count: usize| {
+            let nodes = cluster.nodes.iter();
+            let blocked = nodes.map(|node| node.client().info("blocked_clients") != "0");
+            blocked.filter(|is| *is).count() >= count
+        };
+        // Both the client's node and the owner count the client.
+        let mut direct = node.client();
+        must_run(&mut direct, "CLIENT ROUTING REDIRECT");
+        let nodes = 1 + usize::from(run(&mut direct, "EXISTS streams").error().is_some());
+        // This key has the name of an option of XREAD.
+        let mut reader = begin(node, "TS.READ streams $ BLOCK 0 1");
+        wait_until("the read blocks", PATIENCE, || is_blocked(nodes));
+        must_run(&mut client, &format!("TS.ADD streams {time} 5"));
+        let due = format!("[[:{time}, +5]]");
+        assert_eq!(format!("{:?}", reader.receive().unwrap()), due);
+        let partial = must(&mut reader, "TS.READ streams + BLOCK 1 2");
+        assert_eq!(format!("{partial:?}"), due);
+        let id = must(&mut reader, "CLIENT ID").int();
+        for (how, due) in [
+            ("TIMEOUT", &due[..]),
+            ("ERROR", "-UNBLOCKED client unblocked via CLIENT UNBLOCK"),
+        ] {
+            let words = ["TS.READ", "streams", "+", "BLOCK", "0", "2"];
+            reader.send(&words).unwrap();
+            reader.flush().unwrap();
+            wait_until("the read blocks", PATIENCE, || is_blocked(nodes));
+            must_run(&mut client, &format!("CLIENT UNBLOCK {id} {how}"));
+            assert_eq!(format!("{:?}", reader.receive().unwrap()), due);
+        }
+    }
 }

@@ -67,6 +67,7 @@ mod subscribers;
 mod system_calls;
 mod threads;
 mod time_series;
+mod time_series_waits;
 mod tls;
 #[cfg(feature = "openssl")]
 mod tls_chains;

@@ -7,18 +7,15 @@ use crate::aggregate::{Accumulator, Aggregator};
 use crate::edit::look;
 use crate::labels::{Filter, labels, put_label};
 use crate::options::{after, is, position};
-use crate::range::Range;
+use crate::range::{ROW_BYTES_MAX, Range, TOO_MANY_ROWS};
 use crate::series::LABELS;
 use crate::wire::{put_text, put_words, take_text, take_words};
 use crate::{Error, Keys, Pieces, Result, Sample, Words, refusal, reply, rules};
 use eagle_core::resp::Writer;
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const SELECTED_LABELS_MAX: usize = 50;
-
-/// The most bytes of rows that one node collects for a query.
-const ROW_BYTES_MAX: usize = 480 << 20;
 
 enum Shown {
     All,
@@ -27,7 +24,7 @@ enum Shown {
 
 impl Shown {
     fn parse(words: Words<'_>) -> Result<Shown> {
-        const ENDS: [&str; 8] = [
+        const ENDS: [&str; 9] = [
             "AGGREGATION",
             "LIMIT",
             "GROUPBY",
@@ -36,6 +33,7 @@ impl Shown {
             "FILTER_BY_VALUE",
             "FILTER_BY_TS",
             "COUNT",
+            "EXCLUDEEMPTY",
         ];
         let rest = match (
             position(words, "WITHLABELS"),
@@ -188,8 +186,32 @@ fn annotate(out: &mut Writer, name: &str, items: &[&[u8]]) {
 
 enum Wanted {
     Names,
-    Last { wants_latest: bool },
-    Rows(Box<Range>, Option<Grouping>),
+    /// The values of this label, or the names of all labels.
+    Labels(Option<Vec<u8>>),
+    Last {
+        wants_latest: bool,
+    },
+    Rows(Box<Range>, Layout),
+}
+
+/// Which entries a reply with rows has.
+enum Layout {
+    EachSeries,
+    SeriesWithRows,
+    Groups(Grouping),
+}
+
+/// The part of a piece of labels that TS.QUERYLABELS needs: one label, or all names.
+fn listed_labels(piece: &[u8], wanted: Option<&[u8]>) -> Vec<u8> {
+    let mut listed = Vec::new();
+    for (name, value) in labels(piece) {
+        match wanted {
+            None => put_label(&mut listed, name, b""),
+            Some(wanted) if name == wanted => put_label(&mut listed, name, value),
+            Some(_) => {}
+        }
+    }
+    listed
 }
 
 /// The result of a query for one series.
@@ -230,7 +252,7 @@ pub struct Query {
 }
 
 impl Query {
-    /// `name` is that of one of the four commands, in lower case.
+    /// `name` is that of one of the five commands, in lower case.
     pub fn parse(name: &str, words: Words<'_>) -> Result<Query> {
         let (shown, filter, wanted) = match name {
             "ts.queryindex" => (
@@ -238,6 +260,7 @@ impl Query {
                 Filter::parse(words)?,
                 Wanted::Names,
             ),
+            "ts.querylabels" => Query::parse_labels(words)?,
             "ts.mget" => {
                 let matchers = after(words, "FILTER").ok_or(Error::Arity)?;
                 (
@@ -258,7 +281,33 @@ impl Query {
         })
     }
 
+    fn parse_labels(words: Words<'_>) -> Result<(Shown, Filter, Wanted)> {
+        let (label, rest) = match words {
+            [what, rest @ ..] if is(what, "LABELS") => (None, rest),
+            [what, label, rest @ ..] if is(what, "VALUES") => (Some(label.to_vec()), rest),
+            [what, ..] if !is(what, "VALUES") => {
+                return Err(refusal!("unknown subtype, must be one of LABELS|VALUES"));
+            }
+            _ => return Err(Error::Arity),
+        };
+        let filter = match rest {
+            [] => Filter::default(),
+            [word, ..] if !is(word, "FILTER") => {
+                return Err(refusal!("unknown argument, expected FILTER"));
+            }
+            [_] => return Err(refusal!("FILTER given with no filter expressions")),
+            [_, matchers @ ..] => Filter::parse(matchers)?,
+        };
+        Ok((Shown::Selected(Vec::new()), filter, Wanted::Labels(label)))
+    }
+
     fn parse_range(words: Words<'_>, is_reverse: bool) -> Result<(Shown, Filter, Wanted)> {
+        // After GROUPBY, the word is the name of a label.
+        let is_option = |pair: &[&[u8]]| is(pair[1], "EXCLUDEEMPTY") && !is(pair[0], "GROUPBY");
+        let excludes_empty = words.windows(2).any(is_option);
+        // The module takes the option before FILTER, and its manual has it at the end.
+        let is_last = words.windows(2).next_back().is_some_and(is_option);
+        let words = &words[..words.len() - usize::from(is_last)];
         let mut range = Range::parse(words, is_reverse)?;
         let start = position(words, "FILTER").ok_or(refusal!("missing FILTER argument"))? + 1;
         let shown = Shown::parse(words)?;
@@ -267,10 +316,18 @@ impl Query {
             Some([]) => return Err(refusal!("missing labels for filter argument")),
             Some(matchers) => Filter::parse(matchers)?,
         };
-        let grouping = after(words, "GROUPBY")
-            .map(|rest| Grouping::parse(rest, &mut range))
-            .transpose()?;
-        Ok((shown, filter, Wanted::Rows(Box::new(range), grouping)))
+        let layout = match (after(words, "GROUPBY"), excludes_empty) {
+            (Some(_), true) => return Err(refusal!("EXCLUDEEMPTY is not allowed with GROUPBY")),
+            (Some(rest), false) => Layout::Groups(Grouping::parse(rest, &mut range)?),
+            (None, true) => Layout::SeriesWithRows,
+            (None, false) => Layout::EachSeries,
+        };
+        Ok((shown, filter, Wanted::Rows(Box::new(range), layout)))
+    }
+
+    /// Whether it reads more than the labels of a series.
+    pub fn reads_samples(&self) -> bool {
+        !matches!(self.wanted, Wanted::Names | Wanted::Labels(_))
     }
 
     /// A series that matches has a tag of each of these lists.
@@ -293,7 +350,12 @@ impl Query {
 
     /// Returns `None` unless the key is a series that matches.
     pub fn read(&self, keys: &mut impl Keys, key: &[u8]) -> Result<Option<Found>> {
-        let matched = match self.wanted {
+        let matched = match &self.wanted {
+            Wanted::Labels(label) => with_labels(keys, key, |labels| {
+                self.filter
+                    .holds(labels)
+                    .then(|| (listed_labels(labels, label.as_deref()), None))
+            }),
             Wanted::Names => with_labels(keys, key, |labels| {
                 self.filter.holds(labels).then_some((Vec::new(), None))
             }),
@@ -329,7 +391,7 @@ impl Query {
             }
         };
         match &self.wanted {
-            Wanted::Names => {}
+            Wanted::Names | Wanted::Labels(_) => {}
             Wanted::Last { wants_latest } => {
                 if let Some(sample) = latest(*wants_latest)?.or(last) {
                     push(sample.time, &[sample.value]);
@@ -341,9 +403,7 @@ impl Query {
             }
         }
         if self.row_bytes.get() > ROW_BYTES_MAX {
-            return Err(refusal!(
-                "the query selects more than 480 MiB of samples on one node; use COUNT or AGGREGATION"
-            ));
+            return Err(TOO_MANY_ROWS);
         }
         Ok(Some(found))
     }
@@ -369,11 +429,11 @@ impl Query {
         })
     }
 
-    /// Applies a user's key patterns. A list of names leaves keys out; other queries fail, as partial results would be wrong.
+    /// Applies a user's key patterns. A list of names or labels leaves keys out; other queries fail, as partial results would be wrong.
     pub fn restrict(&self, found: &mut Vec<Found>, may_read: impl Fn(&[u8]) -> bool) -> Result<()> {
         let before = found.len();
         found.retain(|series| may_read(&series.key));
-        if found.len() == before || matches!(self.wanted, Wanted::Names) {
+        if found.len() == before || !self.reads_samples() {
             return Ok(());
         }
         Err(Error::Text(
@@ -390,6 +450,16 @@ impl Query {
                 out.set(found.len());
                 found.iter().for_each(|series| out.bulk(&series.key));
             }
+            Wanted::Labels(label) => {
+                let texts: BTreeSet<&[u8]> = found
+                    .iter()
+                    .flat_map(|series| labels(&series.labels))
+                    .inspect(|_| eagle_budget::spend(1))
+                    .map(|(name, value)| if label.is_some() { value } else { name })
+                    .collect();
+                out.set(texts.len());
+                texts.iter().for_each(|text| out.bulk(text));
+            }
             Wanted::Last { .. } => {
                 reply::entries(out, found.len());
                 for series in found {
@@ -401,8 +471,11 @@ impl Query {
                     }
                 }
             }
-            Wanted::Rows(_, Some(grouping)) => grouping.reply(out, &self.shown, &found),
-            Wanted::Rows(range, None) => {
+            Wanted::Rows(_, Layout::Groups(grouping)) => grouping.reply(out, &self.shown, &found),
+            Wanted::Rows(range, layout) => {
+                if matches!(layout, Layout::SeriesWithRows) {
+                    found.retain(|series| !series.times.is_empty());
+                }
                 let names: Vec<_> = range
                     .aggregators()
                     .iter()

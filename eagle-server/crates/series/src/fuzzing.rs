@@ -1,6 +1,7 @@
 //! Series in plain memory, for the fuzz target and the tests.
 
 use crate::by_label::Query;
+use crate::cursor::Cursor;
 use crate::files::{self, Field, Input, Saving};
 use crate::{DefaultRule, Error, Keys, Pieces, Policy, Result, Series, Settings, Words, commands};
 use eagle_core::resp::{Protocol, Writer};
@@ -197,6 +198,9 @@ impl Memory {
             b"info" => commands::info,
             b"range" => commands::range,
             b"revrange" => commands::reverse_range,
+            b"nrange" => commands::joined_range,
+            b"nrevrange" => commands::reverse_joined_range,
+            b"read" => |keys, words, out| keys.read(words, out),
             b"damage" => |keys, words, _| keys.damage(words).ok_or(Error::Arity),
             name => {
                 return self
@@ -209,6 +213,16 @@ impl Memory {
             }
         };
         command(self, &words[1..], &mut out).map(|()| out)
+    }
+
+    fn read(&self, words: Words<'_>, out: &mut Writer) -> Result<()> {
+        let (key, words) = words.split_first().ok_or(Error::Arity)?;
+        let value = self.0.get(*key);
+        let series = value.as_ref().map(Series::new);
+        let cursor = Cursor::parse(words, series.as_ref())?;
+        cursor.reply(out, series.as_ref());
+        _ = series.map(|series| cursor.count(&series));
+        Ok(())
     }
 
     fn query(&mut self, name: &str, words: Words<'_>, out: &mut Writer) -> Result<()> {

@@ -95,6 +95,8 @@ impl Matcher {
     }
 }
 
+/// The default one lets every series pass.
+#[derive(Default)]
 pub struct Filter(Vec<Matcher>);
 
 impl Filter {

@@ -8,6 +8,7 @@ mod buckets;
 pub mod by_label;
 mod chunk;
 pub mod commands;
+pub mod cursor;
 mod edit;
 pub mod files;
 #[cfg(any(test, feature = "fuzzing"))]

@@ -11,6 +11,26 @@ use std::ops::ControlFlow::{self, Break, Continue};
 /// The most values of empty buckets in one request. They cost no stored bytes, so nothing else limits them.
 const EMPTY_VALUES_MAX: usize = 10_000_000;
 
+/// The most bytes of rows that one node collects for a query of several series.
+pub const ROW_BYTES_MAX: usize = 480 << 20;
+
+pub const TOO_MANY_ROWS: Error = refusal!(
+    "the query selects more than 480 MiB of samples on one node; use COUNT or AGGREGATION"
+);
+
+/// Parses names that are separated by commas.
+pub fn parse_aggregators(list: &[u8]) -> Result<Vec<Aggregator>> {
+    let aggregator = |(index, name): (usize, &[u8])| match name {
+        [] if !list.is_empty() => Err(refusal!("Empty aggregation type in list")),
+        _ if index > AGGREGATORS.len() => Err(refusal!("Too many aggregation types")),
+        _ => Aggregator::parse(name).ok_or(refusal!("Unknown aggregation type")),
+    };
+    list.split(|byte| *byte == b',')
+        .enumerate()
+        .map(aggregator)
+        .collect()
+}
+
 pub struct Aggregation {
     pub aggregators: Vec<Aggregator>,
     pub grid: Grid,
@@ -23,16 +43,7 @@ impl Aggregation {
     /// Parses the words after AGGREGATION.
     pub fn parse(words: Words<'_>) -> Result<Aggregation> {
         let duration = integer(words, 1).ok_or(refusal!("Couldn't parse AGGREGATION"))?;
-        let aggregator = |(index, name): (usize, &[u8])| match name {
-            [] if !words[0].is_empty() => Err(refusal!("Empty aggregation type in list")),
-            _ if index > AGGREGATORS.len() => Err(refusal!("Too many aggregation types")),
-            _ => Aggregator::parse(name).ok_or(refusal!("Unknown aggregation type")),
-        };
-        let aggregators = words[0]
-            .split(|byte| *byte == b',')
-            .enumerate()
-            .map(aggregator)
-            .collect::<Result<_>>()?;
+        let aggregators = parse_aggregators(words[0])?;
         if duration <= 0 {
             return Err(refusal!("bucketDuration must be greater than zero"));
         }

@@ -162,3 +162,21 @@ pub fn row(out: &mut Writer, time: u64, values: &[f64]) -> bool {
     }
     !out.has_overflowed()
 }
+
+/// Writes a timestamp with an array of its values. Returns whether the reply may grow further.
+pub fn nested_row(out: &mut Writer, time: u64, values: &[f64]) -> bool {
+    eagle_budget::spend(values.len());
+    out.array(2);
+    out.unsigned(time.min(TIME_MAX));
+    out.array(values.len());
+    let mut line = Line {
+        bytes: [0; Line::BYTES],
+        start: Line::BYTES,
+    };
+    for value in values {
+        line.start = Line::BYTES;
+        line.prepend_value(*value, is_resp3(out));
+        out.raw(&line.bytes[line.start..]);
+    }
+    !out.has_overflowed()
+}

@@ -135,8 +135,9 @@ mod tests {
             "wait",
             "The command goes to the owner on a dedicated connection while it blocks. It ends when it is served or \
              times out, by CLIENT UNBLOCK on this node, when the client disconnects, or when the owner fails \
-             (`CLUSTERDOWN`). If the slot moves, it blocks on the new owner for the remaining time; `$` of XREAD then \
-             means the end of the stream at that moment. XREAD and XREADGROUP without BLOCK are like `owner`.",
+             (`CLUSTERDOWN`). If the slot moves, it blocks on the new owner for the remaining time; `$` and `+` then \
+             mean the end of the stream or time series at that moment. XREAD, XREADGROUP and TS.READ without BLOCK are \
+             like `owner`.",
         ),
         (
             "errand",

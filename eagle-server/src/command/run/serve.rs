@@ -72,8 +72,8 @@ fn serve_key(
 ) -> bool {
     let thread = batch.thread;
     let node = &*thread.node;
-    // The type of the key at the last look, and the place of the last waiter that was dealt with. No client can wait for
-    // an extended type, so such a key counts as missing.
+    // The type of the key at the last look, and the place of the last waiter that was dealt with. A key of an extended
+    // type counts as missing: a client that waits for one is concerned by every state.
     let mut found: Option<Option<Kind>> = None;
     let mut after = 0;
     let kind_in = |view: &View<'_>, key: &[u8]| view.find(db, key)?.value_type().kind();

@@ -128,7 +128,7 @@ fn find(
         }
         match query.read(keys, key)? {
             Some(series) => {
-                if entry.command.name != "ts.queryindex" {
+                if query.reads_samples() {
                     keys.note_use(key);
                 }
                 found.push(series);

@@ -36,10 +36,12 @@ impl Keys for Database<'_, '_> {
                 .filter_map(|(_, piece)| piece.map(<[u8]>::len))
                 .sum(),
         );
+        self.cx.signal_ready(key);
         Ok(self.cx.view.write_series(self.cx.db(), key, pieces)?)
     }
 
     fn patch(&mut self, key: &[u8], number: u64, parts: &[(usize, &[u8])]) -> Result<()> {
+        self.cx.signal_ready(key);
         Ok(self
             .cx
             .view
@@ -53,6 +55,7 @@ impl Keys for Database<'_, '_> {
         decide: impl FnOnce(&[u8], (u64, &[u8])) -> Option<[(usize, Part); 2]>,
     ) -> Result<()> {
         eagle_budget::spend(16);
+        self.cx.signal_ready(key);
         Ok(self.cx.view.patch_series_end(self.cx.db(), key, decide)?)
     }
 

@@ -5,6 +5,7 @@ mod entry;
 mod files;
 mod keys;
 mod moving;
+mod read;
 mod rows;
 
 pub(super) use entry::TYPE;

@@ -1,18 +1,21 @@
 //! The rows of the commands.
 
 use super::keys::run;
-use super::{by_label, moving};
+use super::{by_label, moving, read};
 use crate::command::request::args::Args;
 use crate::command::request::context::Context;
-use crate::command::request::forwarding::{Forwarding, Gather, Merge};
+use crate::command::request::forwarding::{Forwarding, Gather, Merge, Timeout};
 use crate::command::request::spec::{
     Command, Docs, Family, Flags, Handler, KeyFlags, KeySpec, Scope, Traits,
 };
+use eagle_core::text::integer::parse_i64;
 use eagle_series::commands;
 
 const UPDATE: &[KeyFlags] = &[KeyFlags::RW, KeyFlags::UPDATE];
 const WRITTEN: &[KeySpec] = &[KeySpec::index(1, UPDATE)];
-const READ: &[KeySpec] = &[KeySpec::index(1, &[KeyFlags::RO, KeyFlags::ACCESS])];
+const ACCESS: &[KeyFlags] = &[KeyFlags::RO, KeyFlags::ACCESS];
+const READ: &[KeySpec] = &[KeySpec::index(1, ACCESS)];
+const COUNTED: &[KeySpec] = &[KeySpec::key_num(1, ACCESS)];
 /// A rule shows the samples of its source to the readers of its target.
 const ENDS: &[KeySpec] = &[
     KeySpec::index(1, &[KeyFlags::RW, KeyFlags::ACCESS, KeyFlags::UPDATE]),
@@ -54,9 +57,30 @@ const fn internal(mut command: Command) -> Command {
     command
 }
 
+const fn since_8_10(mut command: Command) -> Command {
+    command.docs.since = "8.10.0";
+    command
+}
+
+const fn join(name: &'static str, handler: Handler, summary: &'static str) -> Command {
+    const SYNTAX: &str = "numkeys key [key ...] from to [LATEST] [FILTER_BY_TS timestamp [timestamp ...]] \
+        [FILTER_BY_VALUE values=<min max>] [COUNT count] [ALIGN alignment] \
+        [AGGREGATION aggregation=<aggregators [aggregators ...] duration>] [BUCKETTIMESTAMP edge] [EMPTY]";
+    let flags = &[Flags::READONLY, Flags::MOVABLE_KEYS];
+    since_8_10(row(name, -5, flags, handler, [summary, SYNTAX])).keys(COUNTED)
+}
+
 fn count_lookup(cx: &Context<'_>, args: &Args<'_>) {
-    if cx.entry.has(Flags::READONLY) {
-        cx.note_lookup(cx.view.find(cx.db(), args.rest()[0]).is_some());
+    if !cx.entry.has(Flags::READONLY) {
+        return;
+    }
+    let (first, rest) = args.rest().split_at(1);
+    let keys = match cx.entry.has(Flags::MOVABLE_KEYS) {
+        true => parse_i64(first[0]).and_then(|count| rest.get(..usize::try_from(count).ok()?)),
+        false => Some(first),
+    };
+    for key in keys.unwrap_or_default() {
+        cx.note_lookup(cx.view.find(cx.db(), key).is_some());
     }
 }
 
@@ -93,7 +117,7 @@ macro_rules! with_range {
 const RANGE: &str = with_range!("key from to", "");
 const RANGES: &str = with_range!(
     "from to",
-    " [WITHLABELS] [SELECTED_LABELS name [name ...]] FILTER matcher [matcher ...] [GROUPBY label] [REDUCE reducer]"
+    " [WITHLABELS] [SELECTED_LABELS name [name ...]] [EXCLUDEEMPTY]{8.10.0} FILTER matcher [matcher ...] [GROUPBY label] [REDUCE reducer]"
 );
 const STEP: &str = with_settings!("key amount [TIMESTAMP timestamp]");
 const READS_FAST: &[Flags] = &[Flags::READONLY, Flags::FAST];
@@ -221,6 +245,37 @@ pub(super) const FAMILY: Family = Family {
                 RANGE,
             ],
         ),
+        &join(
+            "ts.nrange",
+            handler!(joined_range),
+            "Get a range of several time series, with one row for each timestamp",
+        ),
+        &join(
+            "ts.nrevrange",
+            handler!(reverse_joined_range),
+            "Get a range of several time series, with one row for each timestamp, newest first",
+        ),
+        &since_8_10(row(
+            "ts.read",
+            -3,
+            &[Flags::READONLY, Flags::BLOCKING],
+            read::read,
+            [
+                "Get the samples from a timestamp on, and optionally wait for them",
+                "key timestamp [BLOCK block=<milliseconds min-count:integer>] [MAX_COUNT max-count:integer]",
+            ],
+        ))
+        .tips(&["dont_cache"])
+        .forwarded(Forwarding::Wait(Timeout::Block)),
+        &since_8_10(query(
+            "ts.querylabels",
+            -2,
+            [
+                "List the names of labels, or the values of one label",
+                "what=<LABELS | VALUES label> [FILTER matcher [matcher ...]]",
+            ],
+        ))
+        .tips(&["dont_cache"]),
         &query(
             "ts.queryindex",
             -2,

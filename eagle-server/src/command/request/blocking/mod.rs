@@ -28,6 +28,7 @@
 //!    goes to replicas (`cx.effects.instead(..)`, or `none`), as the blocked command itself means nothing there.
 //! 4. A client that waits for what vanishes with the key sets [`Awaited::loss`]; its `serve` is then called as well
 //!    when the key is missing or has another type.
+//! 5. If a timeout replies what has come so far, the handler calls `cx.enqueue` with a `Partial`.
 //!
 //! Races:
 //!
@@ -48,14 +49,17 @@
 
 mod abroad;
 mod parked;
+mod partial;
 mod role;
 mod timeout;
 
 pub use abroad::Abroad;
 pub(crate) use parked::{ParkedWait, Timeouts};
+pub(in crate::command) use partial::Partial;
 pub(in crate::command) use role::reads_from_replicas;
 pub use role::{disconnect_all, redirection, wait_refusal};
 pub(crate) use timeout::TIMEOUT_HISTORY;
+pub(in crate::command) use timeout::deadline;
 pub use timeout::{milliseconds, seconds, seconds_in};
 
 use super::confirmation::{Confirmation, is_lossless, lossless_choice};
@@ -118,6 +122,7 @@ pub(in crate::command) struct Task {
     also_locked: SmallVec<[u16; 1]>,
     _pairs: Vec<SlotPair>,
     pub(in crate::command) serve: Serve,
+    partial: Option<Arc<Partial>>,
     lossless_choice: Option<bool>,
     /// Set when the client is served, if its answer waits for lossless failover.
     pub(in crate::command) ticket: Mutex<Option<Ticket>>,
@@ -168,6 +173,16 @@ impl Context<'_> {
             }
             return Ok(Flow::Done);
         }
+        Ok(self.enqueue(argv, block, None))
+    }
+
+    /// Has a client wait that may block.
+    pub(in crate::command) fn enqueue(
+        &mut self,
+        argv: &[&[u8]],
+        block: Block<'_>,
+        partial: Option<Arc<Partial>>,
+    ) -> Flow {
         let also_locked: SmallVec<_> = block.also_locked.iter().map(|key| key_slot(key)).collect();
         let awaited = block.keys.iter().map(|key| key_slot(key));
         let pairs = self.node.blocked.destinations.join(awaited, &also_locked);
@@ -179,6 +194,7 @@ impl Context<'_> {
             also_locked,
             _pairs: pairs,
             serve: block.serve,
+            partial,
             lossless_choice: lossless_choice(self.session),
             ticket: Mutex::default(),
         };
@@ -197,14 +213,15 @@ impl Context<'_> {
             waiter,
             answer,
         };
-        Ok(Flow::Blocked(Box::new(Blocked {
+        Flow::Blocked(Box::new(Blocked {
             wait: Wait::Here(wait, self.thread.clone()),
             is_silent: false,
-        })))
+        }))
     }
 
-    /// Says that `key` of the selected database may be ready for clients that wait for it, though this command has not
-    /// written it. Costs next to nothing if nobody waits.
+    /// Says that `key` of the selected database may be ready for clients that wait for it, though the view does not
+    /// record that. Costs next to nothing if nobody waits.
+    #[inline]
     pub fn signal_ready(&mut self, key: &[u8]) {
         let db = self.db();
         if self.node.keyspace.awaited().covers(key) && self.node.blocked.is_awaited(db, key) {
@@ -349,7 +366,11 @@ impl Drop for WaitHere {
 
 /// Ends a wait as if its time were up; whether it was still going on.
 pub fn give_up(node: &Node, waiter: &Waiter) -> bool {
-    answer_with(node, waiter, timed_out(waiter.protocol))
+    let task = waiter.task.downcast_ref::<Task>();
+    match task.and_then(|task| task.partial.as_ref()) {
+        Some(partial) => partial.give_up(node, waiter),
+        None => answer_with(node, waiter, timed_out(waiter.protocol)),
+    }
 }
 
 /// Ends a wait with this answer; whether it was still going on.

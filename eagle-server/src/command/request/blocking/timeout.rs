@@ -42,7 +42,11 @@ pub fn milliseconds(word: &[u8], now_ms: u64) -> Result<Option<u64>, CommandErro
     deadline(integer::parse_i64(word).ok_or(NOT_INTEGER)?, now_ms)
 }
 
-fn deadline(timeout_ms: i64, now_ms: u64) -> Result<Option<u64>, CommandError> {
+/// Like [`milliseconds`], for a number.
+pub(in crate::command) fn deadline(
+    timeout_ms: i64,
+    now_ms: u64,
+) -> Result<Option<u64>, CommandError> {
     match u64::try_from(timeout_ms) {
         Err(_) => Err(NEGATIVE),
         Ok(0) => Ok(None),

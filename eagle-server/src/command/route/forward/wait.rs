@@ -113,7 +113,10 @@ impl Waiting {
         let (entry, argv, now_ms) = (request.entry, request.argv, batch.steady_ms);
         let (timeout, deadline_ms) = match entry.command.forwarding() {
             Forwarding::Wait(timeout) => {
-                let at = timeout_at_word(timeout, argv)?;
+                // The key of TS.READ comes before the options, and may have the name of one.
+                let skipped = usize::from(entry.command.name == "ts.read");
+                let mut at = timeout_at_word(timeout, &argv[skipped..])?;
+                at.position += skipped;
                 let deadline = match at.is_ms {
                     true => blocking::milliseconds(argv[at.position], now_ms),
                     false => {

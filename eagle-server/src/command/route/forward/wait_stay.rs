@@ -136,9 +136,11 @@ impl Waiting {
             drop(link);
         }
         let is_nothing = matches!(&reply[..], b"*-1\r\n" | b"$-1\r\n" | b"_\r\n");
+        // TS.READ replies an array when it is unblocked. It takes nothing, so an error of this node can replace that.
+        let is_replaced = |told: &[u8]| self.entry.has(Flags::READONLY) && told.starts_with(b"-");
         if let Some(told) = told
             && !told.starts_with(b"-MOVED")
-            && (is_nothing || reply.starts_with(b"-UNBLOCKED"))
+            && (is_nothing || reply.starts_with(b"-UNBLOCKED") || is_replaced(&told))
         {
             return StayOutcome::Reply(told);
         }
