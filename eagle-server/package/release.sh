@@ -7,6 +7,7 @@
 #   EAGLEDB_BIN_amd64  a binary with `vendored-openssl` that is built already; the same for arm64
 #   IMAGE              the image's name in the chart, without its tag; default: eagledb
 #   DEBIAN_IMAGE       another base for the image
+#   DOCKER             no leaves out the images, for a trial on a machine without a Docker engine
 set -euo pipefail
 (($#)) || { sed -n '2,/^set/s/^# \?//p' "$0" && exit 2; }
 out=${2:+$(realpath --canonicalize-missing "$2")}
@@ -45,10 +46,10 @@ check_inputs() {
     [[ $architecture == "$own" || $architecture == arm64 ]] || fail "this machine cannot build for $architecture: set ARCHITECTURES"
   done
   ((EUID == 0)) || fail "this needs root"
-  for tool in debootstrap docker helm make perl python3 redis-cli; do
+  for tool in debootstrap helm make perl python3 redis-cli; do
     command -v $tool >/dev/null || fail "$tool is not installed"
   done
-  docker info >/dev/null || fail "no Docker engine runs"
+  [[ ${DOCKER:-} == no ]] || docker info >/dev/null || fail "no Docker engine runs. DOCKER=no leaves out the images"
   if is_arm_wanted; then
     prepare_arm
     [[ -n ${EAGLEDB_BIN_arm64:-} ]] || prepare_arm_rust
@@ -151,8 +152,12 @@ try_chart() {
 }
 
 for step in check_inputs make_{packages,image,chart,notes,checksums} try_{tarball,package,crates,arm,image,chart}; do
-  echo "== ${step/_/ }"
-  $step
+  if [[ ${DOCKER:-} == no && $step == *_image ]]; then
+    echo "== ${step/_/ }: left out"
+  else
+    echo "== ${step/_/ }"
+    $step
+  fi
 done
 # The folder appears only for a release that has passed.
 mkdir -p "${out%/*}"
