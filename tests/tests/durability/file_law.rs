@@ -134,8 +134,12 @@ impl World {
         let found = self.keys_in_files();
         self.owed.retain(|key| found.contains(key));
         self.owed_while_room.retain(|key| found.contains(key));
-        self.added
-            .retain(|content| has_file(self.disk.dir(), content));
+        // The server's own snapshot may equal a copy that the person has just removed.
+        let snapshot = fs::read(self.disk.path("dump.rdb")).ok();
+        let own = snapshot.filter(|content| self.backups.contains(content));
+        self.added.retain(|content| {
+            copies(self.disk.dir(), content) > usize::from(own.as_ref() == Some(content))
+        });
     }
 
     fn add_file(&mut self) {
@@ -296,7 +300,7 @@ impl World {
         for content in &self.added {
             let (shown, log) = (content.escape_ascii(), self.server.log());
             assert!(
-                has_file(self.disk.dir(), content),
+                copies(self.disk.dir(), content) > 0,
                 "a person's file is gone: {shown}\n{log}"
             );
         }
@@ -305,21 +309,19 @@ impl World {
     }
 }
 
-/// Whether a file below `folder` has this content.
-fn has_file(folder: &Path, content: &[u8]) -> bool {
+/// The number of files below `folder` that have this content.
+fn copies(folder: &Path, content: &[u8]) -> usize {
     let is_same = |path: &PathBuf| {
         path.metadata()
             .is_ok_and(|file| file.len() == content.len() as u64)
             && fs::read(path).is_ok_and(|found| found == content)
     };
-    let mut paths = folder.read_dir().unwrap().flatten().map(|it| it.path());
-    paths.any(|path| {
-        if path.is_dir() {
-            has_file(&path, content)
-        } else {
-            is_same(&path)
-        }
-    })
+    let paths = folder.read_dir().unwrap().flatten().map(|it| it.path());
+    let count = |path: PathBuf| match path.is_dir() {
+        true => copies(&path, content),
+        false => is_same(&path).into(),
+    };
+    paths.map(count).sum()
 }
 
 #[test]
