@@ -93,6 +93,8 @@ fn cases(node: &Server, flags: &[&str], way: Way) -> Vec<Case> {
         let fits = match way {
             // It is routed by a cursor, not by a key.
             _ if row.name == "clusterscan" => false,
+            // It needs a fieldset of its connection. HIMPORT PAIRS is its form without one.
+            _ if row.name == "himport set" => false,
             Way::Script => row.has_keys && !has(&"noscript"),
             Way::Transaction => row.has_keys && !has(&"no_multi"),
             Way::Split => forwarding[&row.name] == "split",

@@ -349,8 +349,9 @@ mod tests {
                 !(entry.has(Flags::WRITE) && entry.has(Flags::READONLY)),
                 "{name} both writes and only reads"
             );
+            // A fieldset takes memory of the connection.
             assert!(
-                !entry.has(Flags::DENYOOM) || entry.has(Flags::WRITE),
+                !entry.has(Flags::DENYOOM) || entry.has(Flags::WRITE) || name == "himport|prepare",
                 "{name} denies OOM but does not write"
             );
             assert_eq!(entry.runs_script(), command.runs_script(), "{name}");

@@ -160,7 +160,7 @@ fn discard_all(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_integer(count as i64)
 }
 
-const HELP: Command = help_row("hash", "8.10.0", help);
+const HELP: Command = help_row("hash", "8.10.0", help).family(Categories::HASH);
 
 fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.reply_help(&[

@@ -28,7 +28,7 @@ use eagle_base::propagation::request;
 use eagle_cluster::SlotSet;
 use eagle_cluster::migrate::SlotClaim;
 use eagle_core::store::{
-    Access, DATABASES_MAX, KeyInfo, Kind, Passing, StoreError, Turn, ValueType, View, key_slot,
+    Access, DATABASES_MAX, KeyInfo, Passing, StoreError, Turn, ValueType, View, key_slot,
 };
 use eagle_persist::aof::requests::write_key;
 use eagle_rdb::{Format, VERSION_VALKEY};
@@ -399,7 +399,7 @@ fn write_whole(
         request(out.of(db), &[b"UNLINK", entry.key()]);
     }
     note_type(view, db, entry, out);
-    if entry.kind() != Kind::Stream {
+    if entry.value_type() != ValueType::STREAM {
         return write_key(out.of(db), view, db, entry);
     }
     // Only the pieces of a stream keep pending entries that were deleted.
