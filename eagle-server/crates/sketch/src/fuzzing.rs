@@ -126,18 +126,22 @@ impl Key {
         kind.fields(value).into_iter().map(whole).collect()
     }
 
-    /// The key that fields make, unless they are refused.
-    pub(crate) fn load(kind: Kind, fields: Vec<Field>) -> Option<Key> {
+    /// Whether fields are accepted, and the bytes that were stored for them.
+    pub(crate) fn try_load(kind: Kind, fields: Vec<Field>) -> (bool, Vec<u8>) {
         let mut loading = Loading {
             version: u16::from(kind == Kind::CountMin && fields.len() > 4),
             fields: fields.into_iter(),
             value: Vec::new(),
             table: Vec::new(),
         };
-        kind.load(&mut loading).ok()?;
-        let value = Some((kind, loading.value));
-        Some(Key {
-            value,
+        (kind.load(&mut loading).is_ok(), loading.value)
+    }
+
+    /// The key that fields make, unless they are refused.
+    pub(crate) fn load(kind: Kind, fields: Vec<Field>) -> Option<Key> {
+        let (is_accepted, value) = Key::try_load(kind, fields);
+        is_accepted.then_some(Key {
+            value: Some((kind, value)),
             family: Family::Redis,
         })
     }

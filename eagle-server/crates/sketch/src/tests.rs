@@ -297,3 +297,11 @@ fn a_t_digest_estimates_quantiles_closely() {
         );
     }
 }
+
+#[test]
+fn a_sketch_takes_no_room_for_cells_that_its_payload_lacks() {
+    let header = [1 << 20, 1, 0].map(crate::Field::Number);
+    let fields = header.into_iter().chain([crate::Field::Text(vec![0; 4])]);
+    let (loaded, value) = Key::try_load(crate::Kind::CountMin, fields.collect());
+    assert_eq!((loaded, value.len()), (false, 0));
+}

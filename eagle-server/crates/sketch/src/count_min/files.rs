@@ -58,12 +58,13 @@ pub(crate) fn load<I: Input>(input: &mut I) -> Result<(), I::Fault> {
         cell_bytes,
     };
     let draft = sketch.draft().ok_or_else(|| input.corrupt())?;
-    input.store(&draft.into_edit())?;
-    if sketch.is_usual() {
-        return input.load_table(sketch.end(), HEADER_BYTES..sketch.end());
-    }
+    // The table must confirm the size before the sketch takes any room.
     let bytes = input.begin_table()?;
     input.require(bytes == sketch.cell_count() * cell_bytes)?;
+    input.store(&draft.into_edit())?;
+    if sketch.is_usual() {
+        return input.load_rest(sketch.end(), HEADER_BYTES);
+    }
     // A piece may end within a cell.
     let (mut first, mut unstored, cell_bytes) = (0, Vec::new(), cell_bytes as usize);
     loop {
