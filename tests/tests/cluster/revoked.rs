@@ -175,6 +175,77 @@ fn a_template_that_is_put_back_changes_nothing() {
 }
 
 #[test]
+fn lines_that_nobody_has_edited_bring_back_no_login_in_whatever_file() {
+    let mut nodes = shard(Preset::Durable.launch(), TEMPLATE, "old");
+    call(&nodes[0], "old", "ACL SETUSER shop on >first").assert_ok();
+    call(&nodes[0], "old", "CONFIG REWRITE").assert_ok();
+    wait_logins(&nodes, "shop", "first", true);
+    let rewritten = fs::read_to_string(nodes[0].config_path()).unwrap();
+    let users = rewritten.lines().filter(|line| line.starts_with("user "));
+    let users = String::from_iter(users.map(|line| format!("{line}\n")));
+    // This lets the third node note the rules before they are revoked.
+    restart(&mut nodes[2]);
+    assert_eq!(call(&nodes[0], "old", "ACL DELUSER leaver shop").int(), 2);
+    wait_logins(&nodes, "leaver", "word", false);
+    let included = nodes[2].dir().join("users.conf");
+    fs::write(&included, TEMPLATE).unwrap();
+    for text in [
+        format!("include {}\n", included.display()),
+        "requirepass old\n".to_owned(),
+        format!("{TEMPLATE}# rendered on Tuesday\n"),
+        format!("requirepass old\n{users}"),
+    ] {
+        write(&nodes[2], &text);
+        restart(&mut nodes[2]);
+        for (user, password) in [("leaver", "word"), ("shop", "first")] {
+            assert!(login(&nodes[2], user, password).is_none(), "{user}: {text}");
+        }
+    }
+    wait_health(&nodes[2], "old", "which stays revoked");
+    write(&nodes[2], "requirepass old\nuser leaver on >another\n");
+    restart(&mut nodes[2]);
+    wait_logins(&nodes, "leaver", "another", true);
+}
+
+#[test]
+fn a_lone_node_without_a_password_is_reported_and_its_deletions_last() {
+    let mut nodes = shard(Preset::Durable.launch(), "requirepass old\n", "old");
+    call(&nodes[0], "old", "ACL SETUSER shop on >word").assert_ok();
+    wait_logins(&nodes, "shop", "word", true);
+    write(&nodes[2], "");
+    restart(&mut nodes[2]);
+    wait_health(&nodes[2], "any", "no password any more");
+    call(&nodes[2], "any", "ACL DELUSER shop").int();
+    call(&nodes[2], "any", "CONFIG SET requirepass old").assert_ok();
+    wait_logins(&nodes, "shop", "word", false);
+    restart(&mut nodes[2]);
+    assert!(login(&nodes[2], "shop", "word").is_none());
+}
+
+#[test]
+fn a_password_that_cannot_be_stored_is_reported_and_stored_later() {
+    let mut nodes = shard(Preset::Durable.launch(), "requirepass old\n", "old");
+    let names = ["nodes.conf.edits", "nodes.conf.secret"];
+    // No file can replace a folder.
+    let paths = names.map(|name| nodes[2].dir().join(name));
+    for path in &paths {
+        fs::remove_file(path).unwrap();
+        fs::create_dir(path).unwrap();
+    }
+    for node in &nodes {
+        call(node, "old", "CONFIG SET requirepass new").assert_ok();
+    }
+    for (name, path) in names.iter().zip(&paths) {
+        wait_health(&nodes[2], "new", name);
+        fs::remove_dir(path).unwrap();
+    }
+    wait_well(&nodes, "new");
+    restart(&mut nodes[2]);
+    assert!(login(&nodes[2], "default", "old").is_none());
+    wait_connected(&nodes, &["new"; 3]);
+}
+
+#[test]
 fn a_user_that_only_files_had_stays_revoked_and_health_says_where_nodes_differ() {
     let mut nodes = shard(Preset::Cache.launch(), TEMPLATE, "old");
     for text in ["requirepass old\n", TEMPLATE] {

@@ -73,6 +73,8 @@ pub(crate) struct BusSecrets {
     pub keyring: eagle_cluster::sharing::Keyring,
     /// The configuration or CONFIG SET has named `cluster-bus-secret`.
     pub is_named: bool,
+    /// Why the file of the secrets is outdated.
+    pub store_error: Option<String>,
 }
 
 /// Whether this node admits nodes of Redis and Valkey, in spite of its bus secret and lossless failover.

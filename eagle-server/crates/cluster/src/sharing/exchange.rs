@@ -62,6 +62,8 @@ pub struct State {
     /// The keys whose entries the server has yet to put in force.
     unapplied: BTreeSet<Key>,
     pub edits: Edits,
+    /// Why the file of `edits` lacks their last change.
+    pub edits_error: Option<String>,
     /// Why values are not in force on this node.
     pub problems: BTreeMap<Key, String>,
     pub passwords: super::Passwords,

@@ -6,7 +6,7 @@ use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError, subcommand_syntax};
 use crate::command::request::spec::{Command, Docs};
 use crate::command::service::sharing::{
-    Recorder, apply_loaded_users, apply_values, is_hearing_too_much, save_users,
+    Recorder, apply_loaded_users, apply_values, is_hearing_too_much, record_unshared, save_users,
 };
 use crate::node::Node;
 use bytes::Bytes;
@@ -60,10 +60,9 @@ fn setuser(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let outcome = node.acl.set(name, args.rest(), all_channels, changed);
     node.blocked.rights_changed.notify_waiters();
     cx.session.closing |= kills_itself;
-    match outcome {
-        Ok(()) => cx.reply_ok(),
-        Err(error) => Err(CommandError::quoting(&[b"ERR ", &error])),
-    }
+    outcome.map_err(|error| CommandError::quoting(&[b"ERR ", &error]))?;
+    record_unshared(node, &[name])?;
+    cx.reply_ok()
 }
 
 pub(super) fn key_of(name: &[u8]) -> Key {
@@ -147,6 +146,9 @@ fn deluser(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     }
     let gone = cx.node.acl.delete(args.rest());
     end_connections(cx, &gone);
+    if recorder.is_none() {
+        record_unshared(cx.node, args.rest())?;
+    }
     cx.reply_integer(gone.len() as i64)
 }
 

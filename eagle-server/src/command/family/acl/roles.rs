@@ -7,7 +7,7 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{Command, Docs};
-use crate::command::service::sharing::{Recorder, apply_values};
+use crate::command::service::sharing::{Recorder, apply_values, record_unshared};
 use eagle_acl::{Identity, User, roles_of};
 use eagle_base::config::texts::ROLE;
 use std::sync::Arc;
@@ -44,6 +44,7 @@ fn setrole(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     node.blocked.rights_changed.notify_waiters();
     cx.session.closing |= kills_itself;
     outcome.map_err(|error| CommandError::quoting(&[b"ERR ", &error]))?;
+    record_unshared(node, &[[ROLE, name].concat()])?;
     cx.reply_ok()
 }
 
@@ -76,6 +77,10 @@ fn delrole(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         recorder.record(keys.map(|key| (key, None)).collect())?;
     }
     let count = acl.delete_roles(names).map_err(refused)?;
+    if recorder.is_none() {
+        let names = names.iter().map(|name| [ROLE, name].concat());
+        record_unshared(cx.node, &Vec::from_iter(names))?;
+    }
     cx.reply_integer(count as i64)
 }
 

@@ -152,17 +152,17 @@ pub(super) fn of_password(
     }
     let waits = keyring.is_changing() && !foreign_nodes::are_admitted(node);
     let wants_other = |id: &NodeId| !state.passwords.wants_same_secret(id);
-    if waits
-        && !keyring.wanted().is_empty()
-        && let Some(others) = nodes_with(cluster, wants_other)
-    {
+    if waits && let Some(others) = nodes_with(cluster, wants_other) {
         let admitted = match keyring.is_open() {
             true => "everybody",
             false => "the old one",
         };
-        sentences.push(format!(
-            "The new bus secret has not reached {others}, so the cluster bus still admits {admitted}."
-        ));
+        sentences.push(match keyring.wanted().is_empty() {
+            true => format!("This node has no password any more, unlike {others}."),
+            false => format!(
+                "The new bus secret has not reached {others}, so the cluster bus still admits {admitted}."
+            ),
+        });
     }
     sentences
 }

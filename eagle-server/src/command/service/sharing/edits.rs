@@ -36,11 +36,38 @@ fn has_acl_file(node: &Node) -> bool {
     !node.config.load().security.aclfile.is_empty()
 }
 
-fn store(node: &Node, state: &State) {
+fn store(node: &Node, state: &mut State) {
     let path = path(node);
-    if let Err(error) = state.edits.store(&path) {
-        tracing::warn!("Can't write {}: {error}", path.display());
+    let stored = state.edits.store(&path);
+    note_stored(&mut state.edits_error, &path, stored);
+}
+
+/// Keeps the error of a write for the health report, and logs it once.
+pub(super) fn note_stored(kept: &mut Option<String>, path: &Path, stored: io::Result<()>) {
+    let error = stored.err().map(|error| {
+        let path = path.display();
+        format!("Can't write {path}: {error}. A restart may bring back this node's old password, or cut the node off.")
+    });
+    if let (None, Some(error)) = (&kept, &error) {
+        tracing::warn!("{error}");
     }
+    *kept = error;
+}
+
+/// Remembers the rules of the shared users. Call this when the shared values have changed.
+pub(super) fn note_shared(node: &Node, state: &mut State) {
+    let (edits, catalogue) = state.edits_and_catalogue();
+    if edits.note_shared(catalogue) {
+        store(node, state);
+    }
+}
+
+/// Repeats a write that has failed. Returns the error if it fails again.
+pub(super) fn store_again(node: &Node, state: &mut State) -> Option<String> {
+    if state.edits_error.is_some() {
+        store(node, state);
+    }
+    state.edits_error.clone()
 }
 
 /// Loads the stored memory. Returns the record of release 0.5.0, if that is what the file has.
@@ -104,6 +131,7 @@ fn read(
         false => Occasion::Newcomer,
     };
     let (edits, catalogue) = state.edits_and_catalogue();
+    edits.note_shared(catalogue);
     let changed = with_reading(node, kind, values, now_ms, |it| {
         edits.read(it, occasion, catalogue)
     });
@@ -221,7 +249,7 @@ pub(in crate::command) fn leave(node: &Node, cluster: &Cluster) {
     let mut state = sharing::lock(cluster);
     state.clear();
     if are_tracked(node) {
-        store(node, &state);
+        store(node, &mut state);
     }
 }
 

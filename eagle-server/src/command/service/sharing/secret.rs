@@ -1,9 +1,10 @@
 //! Keeps the secrets of the cluster bus in step with the configuration and with the other nodes, by the rules of [`Keyring`]. A preset
 //! derives the secret from the password. The node saves its secrets in a file, so that a change goes on after a restart.
 
-use super::{peers, texts};
+use super::{edits, peers, texts};
 use crate::command::service::foreign_nodes;
 use crate::node::Node;
+use crate::node::services::BusSecrets;
 use eagle_base::clock::steady_ms;
 use eagle_base::config::Settings;
 use eagle_base::config::kind::Secret;
@@ -145,14 +146,22 @@ pub(in crate::command) fn apply(
             && !foreign_nodes::are_admitted(node),
     };
     secret::apply(cluster, &secrets);
-    let path = file(settings);
-    let stored = (keyring.is_changing() || is_derived).then(|| keyring.stored());
-    if let Err(error) = store(&path, stored.as_ref()) {
-        tracing::warn!(
-            "Can't write {}: {error}. After a restart with another password, this node may not be able to join",
-            path.display()
-        );
-    }
+    store_keyring(&mut held, settings);
+}
+
+fn store_keyring(held: &mut BusSecrets, settings: &Settings) {
+    let (path, keyring) = (file(settings), &held.keyring);
+    let is_needed = keyring.is_changing() || is_derived(settings, held.is_named);
+    let stored = is_needed.then(|| keyring.stored());
+    edits::note_stored(&mut held.store_error, &path, store(&path, stored.as_ref()));
+}
+
+/// Repeats a write of the secrets that has failed. Returns the error if it fails again. Do not hold the lock of the shared values.
+pub(super) fn store_again(node: &Node) -> Option<String> {
+    let held = || node.services().bus_secrets.lock();
+    held().store_error.as_ref()?;
+    (node.config).between_changes(|| store_keyring(&mut held(), &node.config.settings()));
+    held().store_error.clone()
 }
 
 fn store(path: &Path, secret: Option<&Secret>) -> io::Result<()> {

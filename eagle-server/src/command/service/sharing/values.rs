@@ -69,6 +69,23 @@ impl<'a> Recorder<'a> {
     }
 }
 
+/// Records the present state of users that were shared, while sharing is off. Otherwise their old rules would return with sharing.
+pub(in crate::command) fn record_unshared(
+    node: &Node,
+    names: &[impl AsRef<[u8]>],
+) -> Result<(), CommandError> {
+    let Some(cluster) = node.cluster.as_ref().filter(|_| !is_on(node)) else {
+        return Ok(());
+    };
+    let topology = cluster.topology();
+    let (myself, state) = (topology.node(topology.myself()).id, sharing::lock(cluster));
+    let keys = (names.iter()).map(|name| (Kind::User, Bytes::copy_from_slice(name.as_ref())));
+    let keys = keys.filter(|key| state.catalogue().get(key).is_some());
+    let changes = keys.map(|key| (key.clone(), node.acl.rules_of(&key.1).map(Bytes::from)));
+    let changes = changes.collect();
+    Recorder { state, myself }.record(changes)
+}
+
 /// Puts the users and settings in force whose versions are new here. Returns whether the client `own` must be disconnected;
 /// other clients are disconnected at once.
 pub(in crate::command) fn apply_values(node: &Node, state: &mut State, own: Option<u64>) -> bool {

@@ -3,11 +3,12 @@
 //! The node remembers digests of the lines and texts that it has read or written. So each line of a user or directive is one of these:
 //!
 //! ```text
-//!   unchanged   as last read or written                               changes nothing
+//!   unchanged   as last read or written, perhaps in another text      changes nothing
 //!   replaced    the file lacks the server's last write, and the       changes nothing
 //!               line is as it was before that write
-//!   earlier     changed, in a text that the node has seen before      applies to this node only
-//!   edited      changed, in a new text                                a shared user changes on all nodes, the rest on this one
+//!   earlier     changed, in a text that the node has seen before;     applies to this node only
+//!               or it restores a former value with a revoked login
+//!   edited      any other change                                      a shared user changes on all nodes, the rest on this one
 //! ```
 //!
 //! Only an edited line can bring back a password that the user no longer has. For any other such line, the node *holds* its last value.
@@ -21,7 +22,7 @@ use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// The most digests of earlier texts and lines. The oldest are forgotten.
+/// The most digests of earlier texts, lines and values. The oldest are forgotten.
 const SEEN_MAX: usize = 1 << 18;
 const FORMER_PASSWORDS_MAX: usize = 4;
 
@@ -150,7 +151,7 @@ pub struct Edits {
     notes: BTreeMap<Key, Note>,
     /// For settings and for users.
     main_files: [MainFile; 2],
-    /// Digests of marks, texts and lines, each with its number in the order of arrival.
+    /// Digests of marks, texts, lines and values, each with its number in the order of arrival.
     seen: BTreeMap<u64, u64>,
     /// The held `requirepass` of an earlier version of the files. It comes into force when all nodes ask for it.
     wished_password: Option<Bytes>,
@@ -195,6 +196,9 @@ impl Edits {
                     }
                     Verdict::Earlier if occasion == Occasion::Command && value.is_none() => {
                         Verdict::Edited
+                    }
+                    Verdict::Edited if self.restores(&key, &note, value.as_ref(), shared) => {
+                        Verdict::Earlier
                     }
                     verdict => verdict,
                 };
@@ -252,6 +256,30 @@ impl Edits {
         keys.collect()
     }
 
+    /// Whether `value` is one that `key` has had before, and would bring back a login. `note` has the lines that give this value.
+    fn restores(&self, key: &Key, note: &Note, value: Option<&Bytes>, shared: &Catalogue) -> bool {
+        let Some(value) = value else { return false };
+        let digests = [value_id(key, value), line_id(key, note.main)];
+        let present = shared_rules(shared, key).unwrap_or(note.value.as_deref());
+        // Removing the password always applies at once.
+        let brings_back = match key {
+            key if *key == PASSWORD => !value.is_empty(),
+            key if *key == DEFAULT_USER && logins(Some(value)).contains(&b"nopass"[..]) => false,
+            _ => grants_more(Some(value), present),
+        };
+        brings_back && digests.iter().any(|digest| self.seen.contains_key(digest))
+    }
+
+    /// Remembers the rules of the shared users, so that no file restores them later. Returns whether any were new.
+    pub fn note_shared(&mut self, shared: &Catalogue) -> bool {
+        let users = shared.of_kind(Kind::User);
+        let digests = users.filter_map(|(key, entry)| Some(value_id(key, entry.value.as_ref()?)));
+        let new = Vec::from_iter(digests.filter(|digest| !self.seen.contains_key(digest)));
+        let is_any_new = !new.is_empty();
+        self.see(new);
+        is_any_new
+    }
+
     /// What has happened to the lines of `key`, and when.
     fn judge(
         &self,
@@ -272,6 +300,9 @@ impl Edits {
             }
         };
         let (texts, line) = (reading.texts, reading.main_line(key));
+        if line.wrapping_add(reading.other_lines(key)) == note.main.wrapping_add(note.others) {
+            return (Verdict::Unchanged, 0);
+        }
         let is_old = match self.write_of(reading.mark()) {
             Some(number) if line == 0 => note.added > number,
             _ => line == note.given || self.seen.contains_key(&line_id(key, line)),
@@ -350,20 +381,28 @@ impl Edits {
         let lines = notes.filter(|(key, note)| key.0 == reading.kind && note.main != 0);
         let lines = lines.map(|(key, note)| line_id(key, note.main));
         let versions = texts.map(|text| reading.version_of(text));
-        let number = self.next_number();
-        for digest in lines.chain(versions).chain([reading.mark()]) {
-            self.seen.insert(digest, number);
-        }
-        if let Some(excess) = self.seen.len().checked_sub(SEEN_MAX) {
-            let mut numbers = Vec::from_iter(self.seen.values().copied());
-            let oldest = *numbers.select_nth_unstable(excess).1;
-            self.seen.retain(|_, number| *number >= oldest);
-        }
+        let values = reading
+            .values
+            .iter()
+            .filter(|(key, _)| key.0 == reading.kind);
+        let values = values.map(|(key, value)| value_id(key, value));
+        let digests = lines.chain(versions).chain(values).chain([reading.mark()]);
+        self.see(digests.collect());
         self.main_files[reading.kind as usize] = MainFile {
             mark: reading.mark(),
             is_written,
             noted_ms: reading.now_ms,
         };
+    }
+
+    fn see(&mut self, digests: Vec<u64>) {
+        let number = self.next_number();
+        self.seen.extend(digests.into_iter().map(|it| (it, number)));
+        if let Some(excess) = self.seen.len().checked_sub(SEEN_MAX) {
+            let mut numbers = Vec::from_iter(self.seen.values().copied());
+            let oldest = *numbers.select_nth_unstable(excess).1;
+            self.seen.retain(|_, number| *number >= oldest);
+        }
     }
 
     /// Takes note of CONFIG SET `requirepass`.
@@ -376,6 +415,7 @@ impl Edits {
         self.wished_password = None;
         self.replace_password(&mut note, Bytes::copy_from_slice(password));
         self.notes.insert(PASSWORD, note);
+        self.see(vec![value_id(&PASSWORD, password)]);
     }
 
     /// The value that `requirepass` must have, whatever the files say.
@@ -523,6 +563,10 @@ fn shared_rules<'c>(shared: &'c Catalogue, key: &Key) -> Option<Option<&'c [u8]>
 
 fn line_id(key: &Key, line: u64) -> u64 {
     xxh3_64_with_seed(&key.1, line.wrapping_add(key.0 as u64))
+}
+
+fn value_id(key: &Key, value: &[u8]) -> u64 {
+    xxh3_64_with_seed(value, line_id(key, 0))
 }
 
 /// The rule that gives a user this `requirepass`.

@@ -99,6 +99,7 @@ impl Node {
     }
 
     fn apply(&mut self) {
+        self.edits.note_shared(&self.catalogue);
         for (key, entry) in self.catalogue.clone().iter() {
             match self.edits.precedence(key, entry.version) {
                 Precedence::Shared => set(&mut self.values, key, entry.value.as_ref()),
@@ -285,7 +286,7 @@ impl World {
 
     fn step(&mut self) {
         let at = self.random.random_range(0..self.nodes.len());
-        let (choice, now_ms) = (self.random.random_range(0..12), self.tick());
+        let (choice, now_ms) = (self.random.random_range(0..13), self.tick());
         self.steps.push(format!("step {choice} at {at}"));
         let (is_running, word) = (self.nodes[at].is_running, format!("word{now_ms}"));
         let former = self.nodes[at].values.get(&PASSWORD).cloned();
@@ -337,6 +338,15 @@ impl World {
                 self.harmless(self.nodes.len(), |world| world.add_node(is_edited));
             }
             10 if self.running().count() > 2 => self.nodes[at].is_running = false,
+            11 => {
+                // An earlier version returns with a new comment. A line that it lacks counts as removed.
+                let (node, file) = (&mut self.nodes[at], self.random.random_range(0..2));
+                let versions = &node.versions[file];
+                let text = &versions[self.random.random_range(0..versions.len())];
+                self.steps.push(format!("{text:?} returns with a comment"));
+                node.files[file] = (format!("{text}# {word}\n"), now_ms);
+                self.restart(at);
+            }
             _ => self.harmless(at, |_| ()),
         }
         for node in self.running() {
