@@ -186,6 +186,15 @@ impl ClusterState {
     pub(super) fn on_kept(&mut self, keeper: NodeId, promised: Term, record: Option<Record>) {
         self.note_later_term(promised);
         match &mut self.lossless.phase {
+            // Only this node writes records in its term, and it has written none yet. So an earlier run has used the term, and an older
+            // `nodes.conf` has been put back since. The next attempt takes a higher term (rule 4).
+            Phase::Preparing(attempt)
+                if record.as_ref().is_some_and(|it| it.term == attempt.term) =>
+            {
+                let text = "Lossless failover: nodes.conf is older than this node's last run, as after a restore. Taking a later term.";
+                self.log(LogLevel::Warning, text);
+                self.leave_term();
+            }
             Phase::Preparing(attempt) if promised == attempt.term => {
                 attempt.promised.insert(keeper);
                 if record.as_ref().map(Record::version)
