@@ -95,6 +95,10 @@ pub fn open(config: &Live, repair: Option<Origin>) -> Result<Opened, String> {
     own_pool::take_over(&settings.config)?;
     // Resolve symbolic links in the pool's path, because a rename must move the file itself and not a link to it.
     let home = place::pool_file(&settings.config).map(shm::behind_links);
+    if let Some(draft) = home.as_ref().map(|home| home.with_added_extension("new")) {
+        disposal::protect_from_draft(&draft, Kind::PoolDraft)
+            .map_err(|error| format!("Can't set {} aside: {error}", draft.display()))?;
+    }
     let settle = || home.as_deref().map_or(Ok(()), old_pool::settle);
     settle()?;
     let kept_version = version::to_keep(settings, Differences::served_by(config).rdb_version);

@@ -12,7 +12,7 @@ use eagle_base::whole_file::superseded::{Successor, Superseded, SupersededPool};
 use eagle_core::pmem::Summary;
 use eagle_persist::aof::written::were_written_by;
 use eagle_persist::aof::{AofPlace, Manifest, verify};
-use eagle_persist::load::{has_only_notes, marks_of};
+use eagle_persist::load::{has_only_notes, marks_of, used_bytes_of};
 use eagle_persist::trailer::{self, Trailer};
 use eagle_persist::{disposal, lineage};
 use std::fs::File;
@@ -87,8 +87,24 @@ pub(super) fn make_for_pool(settings: &Config, home: &Path, previous: &Previous)
     previous.with_earlier(home).is_some_and(|pools| {
         unclean_pool::lacks_room(home, 0)
             && is_intact(settings, previous.successor)
-            && unclean_pool::delete_for_room(&pools)
+            && unclean_pool::delete_for_room(&pools) | make_for_start(settings, &pools, SPARE_BYTES)
     })
+}
+
+/// Deletes the last of `pools` if only a snapshot has replaced it, and the disk has less than the `bytes` that the start cannot do without.
+fn make_for_start(settings: &Config, pools: &[SupersededPool], bytes: u64) -> bool {
+    pools.last().is_some_and(|pool| {
+        pool.by == Successor::Snapshot
+            && place::free_bytes(settings).is_some_and(|free| free < bytes)
+            && unclean_pool::delete_for_start(pool)
+    })
+}
+
+/// The space that the new pool still needs for the data of the snapshot. The unclean pool is no measure, because it has later writes.
+fn bytes_to_load(settings: &Config, opened: &Opened) -> u64 {
+    let used = File::open(saving::file(settings)).and_then(|file| used_bytes_of(&file));
+    used.unwrap_or(0)
+        .saturating_sub(opened.keyspace.usage().used)
 }
 
 /// Returns the pools that are superseded once the data are loaded. Deletes them now if the data need their disk space. Call this before any
@@ -134,6 +150,9 @@ pub(super) fn make_for_data(
     if unclean_pool::lacks_room(home, bytes * copies) && (!is_new || is_intact(settings, successor))
     {
         unclean_pool::delete_for_room(&pools);
+        if is_new && opened.shm.is_none() {
+            make_for_start(settings, &pools, bytes_to_load(settings, opened));
+        }
     }
     pools
 }

@@ -7,6 +7,7 @@ use super::{Opened, open_pool};
 use eagle_base::config::Config;
 use eagle_core::store::OpenReport;
 use eagle_core::text::human_bytes::human_bytes;
+use eagle_persist::disposal::{self, Kind};
 use eagle_persist::shm_pool::{self, Found, SHM, ShmPool};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -122,7 +123,10 @@ pub(super) fn settle(
 /// Writes a closed pool to its file, and frees its shared memory.
 pub fn move_home(pool: &ShmPool) -> Result<(), String> {
     let started = Instant::now();
-    let moved = pool.move_home().map_err(|error| {
+    let draft = pool.home().with_added_extension("new");
+    let moved =
+        disposal::protect_from_draft(&draft, Kind::PoolDraft).and_then(|()| pool.move_home());
+    let moved = moved.map_err(|error| {
         format!(
             "Can't write the pool to '{}': {error}. It stays in shared memory as {}, where a start finds it until the machine is restarted",
             pool.home().display(),

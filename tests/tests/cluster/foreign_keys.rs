@@ -74,6 +74,17 @@ fn the_keys_of_a_claimed_slot_are_kept_and_can_be_restored() {
 }
 
 #[test]
+fn a_file_with_the_name_of_the_draft_is_set_aside() {
+    let cluster = filled();
+    let draft = cluster.nodes[0].dir().join("dump.rdb.keeping");
+    fs::write(&draft, "mine").unwrap();
+    claim(&cluster);
+    wait_kept(&cluster.nodes[0]);
+    let aside = draft.with_added_extension("unused-1");
+    assert_eq!(fs::read_to_string(aside).unwrap(), "mine");
+}
+
+#[test]
 fn keys_that_cannot_be_saved_outlast_commands_and_a_kill() {
     let mut cluster = filled();
     let draft = cluster.nodes[0].dir().join("dump.rdb.keeping");

@@ -26,7 +26,7 @@ use crate::brought_files::dump;
 const STARTS: usize = 10;
 
 /// Names that look like those of the server's own files.
-const NAMES: [&str; 11] = [
+const NAMES: [&str; 13] = [
     "dump.rdb",
     "dump.rdb",
     "dump.rdb",
@@ -34,6 +34,8 @@ const NAMES: [&str; 11] = [
     "eagle.pool.unclean-1",
     "eagle.pool.unclean-2",
     "eagle.pool.unclean-1.rdb",
+    "eagle.pool.new",
+    "dump.rdb.keeping",
     "temp-4200001.rdb",
     "appendonlydir/temp-mine.rdb",
     "appendonlydir/appendonly.aof.2.base.rdb",
@@ -59,8 +61,6 @@ struct World {
     served: Keys,
     /// The keys that must be served, or be in a file.
     owed: Keys,
-    /// The keys that a power cut has taken from a server with snapshots. They may go if the disk is full.
-    owed_while_room: Keys,
     /// The content of the person's files.
     added: Vec<Vec<u8>>,
     /// Copies of the server's earlier snapshots.
@@ -85,7 +85,6 @@ impl World {
             count: 0,
             served: Keys::new(),
             owed: Keys::new(),
-            owed_while_room: Keys::new(),
             added: Vec::new(),
             backups: Vec::new(),
             is_cut: false,
@@ -133,7 +132,6 @@ impl World {
         change(&self.disk);
         let found = self.keys_in_files();
         self.owed.retain(|key| found.contains(key));
-        self.owed_while_room.retain(|key| found.contains(key));
         // The server's own snapshot may equal a copy that the person has just removed.
         let snapshot = fs::read(self.disk.path("dump.rdb")).ok();
         let own = snapshot.filter(|content| self.backups.contains(content));
@@ -282,16 +280,13 @@ impl World {
         for key in self.served.difference(&served).filter(|_| self.is_cut) {
             match self.setting {
                 Setting::Cache => drop(self.owed.remove(key)),
-                Setting::Snapshots => self.owed_while_room.extend(self.owed.take(key)),
-                Setting::Durable | Setting::NoFiles => {}
+                // The writes after the last snapshot may go only with the start that follows the power cut.
+                Setting::Snapshots if was_full => drop(self.owed.remove(key)),
+                Setting::Durable | Setting::Snapshots | Setting::NoFiles => {}
             }
         }
-        if was_full {
-            self.owed_while_room.clear();
-        }
         let found = &self.keys_in_files() | &served;
-        let owed = self.owed.union(&self.owed_while_room);
-        let lost = Vec::from_iter(owed.filter(|key| !found.contains(*key)));
+        let lost = Vec::from_iter(self.owed.iter().filter(|key| !found.contains(*key)));
         assert!(
             lost.is_empty(),
             "{lost:?} are nowhere:\n{}",

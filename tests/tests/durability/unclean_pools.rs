@@ -89,6 +89,7 @@ fn a_start_takes_its_room() {
     for (launch, keys, left_bytes) in [
         (Preset::Durable.launch(), KEYS, 0),
         (Preset::Durable.launch(), KEYS, 20 << 20),
+        (saving.clone(), KEYS, 0),
         (saving, KEYS, 20 << 20),
         (Preset::Cache.launch(), 0, 0),
     ] {
@@ -107,6 +108,13 @@ fn a_start_takes_its_room() {
         let mut names = disk.names();
         names.retain(|name| !name.starts_with("pool.clocks"));
         assert_eq!(names, ["pool"]);
+        let log = server.log_since_start();
+        let has_only_snapshot = keys > 0 && server.client().info("aof_enabled") == "0";
+        assert_eq!(
+            log.contains("only in that pool"),
+            has_only_snapshot,
+            "{log}"
+        );
     }
 }
 
@@ -149,6 +157,74 @@ fn the_only_copy_stays_and_is_named() {
         finding.is_some_and(|line| line.contains("pool.unclean-1"))
     });
     assert_eq!(unclean(disk.dir()), ["pool.unclean-1", "pool.unclean-2"]);
+}
+
+#[test]
+fn writes_after_the_snapshot_stay_if_the_server_can_start() {
+    for is_short_at_start in [false, true] {
+        let Some(disk) = Disk::mount("200m") else {
+            return;
+        };
+        let pool = disk.path("pool");
+        let launch = (Launch::eagledb().option("save", "3600 1"))
+            .option("string-compression", "no")
+            .option("pool-path", text(&pool));
+        let mut server = launch.start();
+        server.client().call(&["SET", "early", "v"]).assert_ok();
+        server.client().call(&["SAVE"]).assert_ok();
+        fill(&server, "late");
+        cut_power(&mut server, &pool);
+        if is_short_at_start {
+            disk.reserve_all_but(15 << 20);
+        }
+        server.start();
+        if !is_short_at_start {
+            disk.reserve_all_but(10 << 20);
+        }
+        for _ in 0..2 {
+            wait_until("health to name the pool", LONG, || {
+                let health = health(&server);
+                let finding = health.lines().find(|it| it.contains("disk_nearly_full"));
+                finding.is_some_and(|line| line.contains("pool.unclean-1"))
+            });
+            assert!(server.stop().success());
+            server.start();
+            assert_eq!(unclean(disk.dir()), ["pool.unclean-1"]);
+        }
+    }
+}
+
+#[test]
+fn files_with_the_names_of_drafts_stay() {
+    let mut other = Preset::Durable.launch().start();
+    other.client().call(&["SET", "only", "here"]).assert_ok();
+    other.client().call(&["SAVE"]).assert_ok();
+    assert!(other.stop().success());
+    let mut server = Preset::Durable.launch().start();
+    let [pool, new, aside, keeping] = [
+        "eagle.pool",
+        "eagle.pool.new",
+        "eagle.pool.new.unused-1",
+        "dump.rdb.keeping",
+    ]
+    .map(|name| server.dir().join(name));
+    cut_power(&mut server, &pool);
+    std::fs::rename(other.dir().join("eagle.pool"), &new).unwrap();
+    std::fs::rename(other.dir().join("dump.rdb"), &keeping).unwrap();
+    server.start();
+    assert!(server.log_since_start().contains("eagle.pool.new.unused-1"));
+    wait_until("the pool to be listed", LONG, || {
+        health(&server).contains("eagle.pool.new.unused-1,")
+    });
+    std::fs::rename(aside, other.dir().join("eagle.pool")).unwrap();
+    other.start();
+    assert_eq!(other.client().call(&["GET", "only"]).text(), "here");
+    assert!(keeping.exists());
+    // A kill during the creation of a pool leaves a file without data.
+    cut_power(&mut server, &pool);
+    std::fs::write(&new, vec![0; 100_000]).unwrap();
+    server.start();
+    assert!(!new.exists() && !server.log_since_start().contains("new.unused"));
 }
 
 /// Earlier releases have left such pools without any mark.

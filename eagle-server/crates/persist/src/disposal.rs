@@ -13,22 +13,29 @@ use crate::snapshot::pool_name;
 use crate::trailer::{self, Trailer};
 use eagle_base::whole_file::superseded::{Successor, SupersededPool};
 use eagle_base::whole_file::{disk, sync_folder};
+use eagle_core::pmem::Summary;
 use eagle_core::store::Keyspace;
+use rustix::fs::{FlockOperation, flock};
+use rustix::io::Errno;
 use std::fs::File;
-use std::io::{self, BufReader};
+use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// What the caller takes a file for, and the facts that may prove it. A `Keyspace` is that of the pool in use.
 #[derive(Clone, Copy)]
 pub enum Kind<'a> {
-    /// A temporary file of the append-only files, or of a kept copy. Its name is reserved, and no start loads it.
+    /// A temporary file of the append-only files. Its name is reserved, and no start loads it.
     Draft,
+    /// The file in which a pool is created, before it gets its name.
+    PoolDraft,
+    /// The file in which a kept copy is written, before it gets its name.
+    KeptCopyDraft,
     /// A pool that a power cut has left behind.
     UncleanPool {
         pool: &'a SupersededPool,
-        /// The server needs its disk space to start or to go on.
-        needs_room: bool,
+        /// The server cannot start without its disk space.
+        prevents_start: bool,
     },
     /// What remains of a pool in shared memory after a power cut.
     LostMarker,
@@ -61,9 +68,21 @@ pub fn allows(path: &Path, kind: Kind<'_>) -> io::Result<bool> {
     let is_one_of = |place: &AofPlace, part: &Part| place.path_of(&part.name) == path;
     Ok(match kind {
         Kind::Draft => true,
-        // A snapshot lacks the pool's last writes, which a salvage may still find. So it counts only if the server cannot work otherwise.
-        Kind::UncleanPool { pool, needs_room } => {
-            pool.path == path && pool.is_there() && (needs_room || pool.by != Successor::Snapshot)
+        Kind::PoolDraft => is_blank_pool(path)?,
+        Kind::KeptCopyDraft => {
+            let file = File::open(path)?;
+            file.metadata()?.len() == 0
+                || lineage::is_written_here(&file, path)?
+                    && trailer::check(&file, || Ok(()))? == Trailer::Differs
+        }
+        // A snapshot lacks the pool's last writes, which a salvage may still find. So it counts only if the server cannot start otherwise.
+        Kind::UncleanPool {
+            pool,
+            prevents_start,
+        } => {
+            pool.path == path
+                && pool.is_there()
+                && (prevents_start || pool.by != Successor::Snapshot)
         }
         Kind::LostMarker => matches!(shm_pool::find(path)?, Found::Lost(lost) if !lost.is_copy),
         Kind::UnfinishedPool(sources) => sources.iter().any(|source| source.exists()),
@@ -115,6 +134,44 @@ pub fn allows(path: &Path, kind: Kind<'_>) -> io::Result<bool> {
                 && (is_link || tail::is_same(BufReader::new(one), BufReader::new(two))?)
         }
     })
+}
+
+/// Whether the file has only zeros, apart from the superblocks of a pool.
+fn is_blank_pool(path: &Path) -> io::Result<bool> {
+    const SUPERBLOCKS_BYTES: u64 = 8192;
+    let mut file = File::open(path)?;
+    if Summary::read(path)?.is_some() {
+        file.seek(SeekFrom::Start(SUPERBLOCKS_BYTES))?;
+    }
+    let (mut piece, zeros) = (vec![0; 1 << 16], vec![0; 1 << 16]);
+    loop {
+        match file.read(&mut piece)? {
+            0 => return Ok(true),
+            bytes if piece[..bytes] != zeros[..bytes] => return Ok(false),
+            _ => {}
+        }
+    }
+}
+
+/// Call this before a draft is written at `path`. Sets a file of that name aside as `<path>.unused-N`, unless it [may](allows) be
+/// overwritten.
+pub fn protect_from_draft(path: &Path, kind: Kind<'_>) -> io::Result<()> {
+    if !path.is_file() || allows(path, kind).unwrap_or(false) {
+        return Ok(());
+    }
+    // Another server has a locked pool open. Its lock protects it.
+    let is_locked =
+        |file| flock(file, FlockOperation::NonBlockingLockShared) == Err(Errno::WOULDBLOCK);
+    if File::open(path).is_ok_and(is_locked) {
+        return Ok(());
+    }
+    let aside = set_aside(path, "unused", 1)?;
+    tracing::warn!(
+        "The server uses the name {} for a temporary file, so it keeps the file that was there as {}",
+        path.display(),
+        aside.display()
+    );
+    Ok(())
 }
 
 /// Deletes the file at `path` if that is [allowed](allows). Returns whether it did. A file that cannot be examined stays.

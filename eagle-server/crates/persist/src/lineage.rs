@@ -106,6 +106,11 @@ pub(crate) fn file_mark(file: &File, path: &Path) -> io::Result<String> {
     Ok(format!("{hash:016x}"))
 }
 
+/// The AUX field by which [`is_written_here`] recognises the open `file` at `path`.
+pub fn file_note(file: &File, path: &Path) -> io::Result<(&'static str, String)> {
+    Ok((FILE_NOTE, file_mark(file, path)?))
+}
+
 /// Whether a server has written the snapshot `file` at `path`. That is false for a file that was copied there, or moved from elsewhere.
 pub fn is_written_here(file: &File, path: &Path) -> io::Result<bool> {
     let (mark, mut is_same) = (file_mark(file, path)?, false);

@@ -270,29 +270,20 @@ pub fn stream_for<W: Write>(
     try_undamaged(|| walk(dir, keyspace, form, progress, out, at_cut, pause))?
 }
 
-/// Like [`stream_in`], but the caller adds no auxiliary fields. If `slots` is given, only the keys of these slots are written. The slots
-/// must be in ascending order.
+/// Like [`stream_in`], but the auxiliary fields are known beforehand. If `slots` is given, only the keys of these slots are written. The
+/// slots must be in ascending order.
 pub fn stream_slots<W: Write>(
     dir: &Path,
     keyspace: &Keyspace,
     form: &Form,
     slots: Option<Vec<u16>>,
+    notes: Notes,
     out: W,
     pause: impl FnMut(&mut W) -> io::Result<Option<Pause>>,
 ) -> io::Result<W> {
     keyspace.seals().damage().map_or(Ok(()), Err)?;
     let (form, progress) = ((form, Modules::default(), slots), Arc::default());
-    let run = || {
-        walk(
-            dir,
-            keyspace,
-            form,
-            &progress,
-            out,
-            |_| Ok(Vec::new()),
-            pause,
-        )
-    };
+    let run = || walk(dir, keyspace, form, &progress, out, |_| Ok(notes), pause);
     try_undamaged(run)?.map(|(out, _)| out)
 }
 

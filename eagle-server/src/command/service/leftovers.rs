@@ -47,6 +47,7 @@ pub(crate) fn find(config: &Config, home: Option<&Path>) -> Vec<(PathBuf, u64)> 
         "replaced",
         "replaced-ahead",
         "partial",
+        "new.unused",
     ];
     let pools = home.map(|home| reasons.map(|reason| numbered(home, reason)).concat());
     let (dir, kept) = (
@@ -57,6 +58,7 @@ pub(crate) fn find(config: &Config, home: Option<&Path>) -> Vec<(PathBuf, u64)> 
         pools.unwrap_or_default(),
         numbered(place.folder(), "unused"),
         numbered(&saving::file(config), "unused"),
+        numbered(&saving::file(config), "keeping.unused"),
         files_in(dir, |name| name.starts_with(&kept)),
         files_in(place.folder(), |name| name.contains(".behind-")),
         abandoned_snapshots(config),

@@ -2,10 +2,13 @@
 //!
 //! Only the pools that the present one has [superseded](eagle_base::whole_file::superseded) are candidates. The latest of them stays until
 //! its disk runs short of space.
+//!
+//! A snapshot lacks the later writes of its pool. So such a pool is a candidate only for the start that finds it, and only if that start
+//! cannot succeed otherwise.
 
 use super::leftovers::{self, stored_bytes};
 use crate::node::Node;
-use eagle_base::whole_file::superseded::{Superseded, SupersededPool};
+use eagle_base::whole_file::superseded::{Successor, Superseded, SupersededPool};
 use eagle_core::text::human_bytes::human_bytes;
 use eagle_persist::disposal::{self, Kind};
 use std::path::Path;
@@ -26,18 +29,27 @@ pub(crate) fn lacks_room(home: &Path, bytes: u64) -> bool {
     })
 }
 
-/// Deletes these pools, because their disk space is needed. Returns true if it has deleted any.
+/// Deletes those of the pools whose data exist elsewhere, because their disk space is needed. Returns true if it has deleted any.
 pub(crate) fn delete_for_room(pools: &[SupersededPool]) -> bool {
-    pools.iter().filter(|pool| delete(pool, true)).count() > 0
+    let is_deleted = |pool: &&SupersededPool| delete(pool, false, "its disk is short of room");
+    pools.iter().filter(is_deleted).count() > 0
 }
 
-fn delete(pool: &SupersededPool, needs_room: bool) -> bool {
+/// Deletes a pool that only a snapshot has replaced. Returns true if it did.
+pub(crate) fn delete_for_start(pool: &SupersededPool) -> bool {
+    let reason = "the disk has no room to start otherwise. Any writes after the last snapshot were only in that pool, and are lost";
+    delete(pool, true, reason)
+}
+
+fn delete(pool: &SupersededPool, prevents_start: bool, reason: &str) -> bool {
     let (name, size) = (pool.path.display(), human_bytes(stored_bytes(&pool.path)));
-    let reason = match needs_room {
-        true => "its disk is short of room",
-        false => "a later pool has taken its place",
-    };
-    let deleted = disposal::delete(&pool.path, Kind::UncleanPool { pool, needs_room });
+    let deleted = disposal::delete(
+        &pool.path,
+        Kind::UncleanPool {
+            pool,
+            prevents_start,
+        },
+    );
     match &deleted {
         Ok(true) => tracing::warn!("Deleted {name} ({size}), as {reason}"),
         Ok(false) => {}
@@ -52,7 +64,7 @@ pub(crate) fn keep_one(node: &Node, mut pools: Vec<SupersededPool>) {
         return;
     };
     for pool in pools.iter().rev().skip(1) {
-        delete(pool, false);
+        delete(pool, false, "a later pool has taken its place");
     }
     for marker in disposal::numbered(&home, "unclean") {
         if node
@@ -67,6 +79,12 @@ pub(crate) fn keep_one(node: &Node, mut pools: Vec<SupersededPool>) {
         }
     }
     pools.retain(SupersededPool::is_there);
+    for pool in pools.extract_if(.., |pool| pool.by == Successor::Snapshot) {
+        tracing::warn!(
+            "{} may have writes that the snapshot lacks, so it stays until you delete it",
+            pool.path.display()
+        );
+    }
     record(node, &home, &pools);
     *node.services().files.superseded_pools() = pools;
 }

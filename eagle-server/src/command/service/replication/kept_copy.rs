@@ -13,6 +13,7 @@ use eagle_base::position::{Order, Position};
 use eagle_base::whole_file::{Draft, sync_folder};
 use eagle_cluster::SlotSet;
 use eagle_persist::disposal::{self, Kind};
+use eagle_persist::lineage;
 use eagle_persist::snapshot::{self, Form, Parts};
 use std::io::{self, BufWriter};
 use std::path::{Path, PathBuf};
@@ -42,7 +43,7 @@ pub(in crate::command) struct NotKept {
 
 /// Finds the snapshot files in which this node has saved replaced data, and lists them for the health report. Deletes an incomplete one.
 pub(crate) fn find(node: &Node) {
-    let _ = disposal::delete(&beside_snapshot(node, TEMPORARY), Kind::Draft);
+    let _ = disposal::delete(&beside_snapshot(node, TEMPORARY), Kind::KeptCopyDraft);
     let prefix = beside_snapshot(node, KEPT);
     let entries = prefix.parent().and_then(|folder| folder.read_dir().ok());
     let paths = entries.into_iter().flatten().flatten().map(|it| it.path());
@@ -145,12 +146,15 @@ pub(in crate::command) fn write(
             key_delay: 0,
             ..saving::form(node, &node.config.snapshot(), parts)
         };
-        let draft = Draft::create(beside_snapshot(node, TEMPORARY), path, 0o666)?;
+        let temporary = beside_snapshot(node, TEMPORARY);
+        disposal::protect_from_draft(&temporary, Kind::KeptCopyDraft)?;
+        let draft = Draft::create(temporary.clone(), path, 0o666)?;
         let out = snapshot::stream_slots(
             path.parent().unwrap_or(Path::new(".")),
             &node.keyspace,
             &form,
             slots.map(|slots| slots.iter().collect()),
+            vec![lineage::file_note(draft.file(), &temporary)?],
             BufWriter::new(draft),
             |_| match goes_on() && !node.shutdown.is_requested() {
                 true => Ok(None),
