@@ -1,10 +1,13 @@
 //! One shard is restored alone, from a backup and from an archive, and a part of a backup does not pass for the whole.
 
+use crate::lossless::{serve, served};
 use eagledb_tests::archives::{QUICK, restore, shown, start_archiver, stop, text, wait_archived};
 use eagledb_tests::cluster::Cluster;
 use eagledb_tests::pages::{Page, Reader};
 use eagledb_tests::preset::Preset;
-use eagledb_tests::{Server, admin};
+use eagledb_tests::replicas::LONG;
+use eagledb_tests::{Server, admin, tool, wait_for, wait_until};
+use std::path::Path;
 use tempfile::TempDir;
 
 const PAGE: Page = Page("recovery.md");
@@ -70,6 +73,70 @@ fn a_lost_shard_is_restored_and_the_others_keep_their_newer_keys() {
         let others = [values(&cluster.nodes[1]), values(&cluster.nodes[2])];
         assert_eq!(others.concat(), vec!["new"; KEYS - lost]);
     }
+}
+
+#[test]
+fn a_lost_shard_is_restored_in_a_cluster_that_forms_itself() {
+    let (launch, folder) = (
+        Preset::Durable.launch().cluster_node(3000),
+        TempDir::new().unwrap(),
+    );
+    let mut nodes = Vec::from_iter((0..3).map(|_| launch.clone().settle()));
+    let seeds = Vec::from_iter(nodes.iter().map(Server::address)).join(" ");
+    let form = format!("3 0 {seeds}");
+    for node in &mut nodes {
+        node.set_option("cluster-form", &form);
+        node.start();
+    }
+    wait_until("the cluster to form", LONG, || {
+        (nodes.iter()).all(|node| node.client().cluster_info("cluster_lossless_state") == "serving")
+    });
+    let owner = wait_for("the key to be written", LONG, || {
+        let takes = |node: &Server| node.client().call(&["SET", "bar", "old"]).error().is_none();
+        nodes.iter().position(takes)
+    });
+    nodes.swap(0, owner);
+    let monday = folder.path().join("monday");
+    let mut reader = Reader::new(&[], &[]);
+    reader.replace("7001", nodes[1].port());
+    reader.follow(&["eagledb cluster status --port 7001 # until it says all well".to_owned()]);
+    backup(&nodes[1], text(&monday));
+    let lost_id = nodes[0].client().call(&["CLUSTER", "MYID"]).text();
+    nodes[0].kill9();
+    wait_until("the node to count as failed", LONG, || {
+        let lines = nodes[1].client().call(&["CLUSTER", "NODES"]);
+        lines.text().contains(",fail ")
+    });
+    nodes[0] = launch.option("cluster-form", &form).start();
+    reader.replace("7003", nodes[0].port());
+    reader.replace("LOST_ID", lost_id);
+    reader.replace("/backups/monday", monday.display());
+    reader.follow(&PAGE.block("take over the lost slots"));
+    reader.follow(&PAGE.block("restore a shard"));
+    assert_eq!(served(&nodes[0], &["GET", "bar"]).text(), "old");
+}
+
+/// The copy's `nodes.conf` does not know the term of the run that followed it.
+#[test]
+fn a_primary_serves_from_an_earlier_copy_of_its_directory() {
+    let (mut cluster, folder) = (cluster_of(Preset::Durable), TempDir::new().unwrap());
+    let node = &mut cluster.nodes[0];
+    let (dir, copy) = (node.dir().to_owned(), folder.path().join("copy"));
+    let copy_all = |from: &Path, to: &Path| {
+        tool::run("cp", &["-aT", text(from), text(to)], "", LONG).success();
+    };
+    serve(node, &["SET", "bar", "old"]);
+    assert!(node.stop().success());
+    copy_all(&dir, &copy);
+    node.start();
+    serve(node, &["SET", "bar", "new"]);
+    assert!(node.stop().success());
+    std::fs::remove_dir_all(&dir).unwrap();
+    copy_all(&copy, &dir);
+    node.start();
+    assert_eq!(served(node, &["GET", "bar"]).text(), "old");
+    serve(node, &["SET", "bar", "newer"]);
+    assert!(node.log_since_start().contains("Taking a later term"));
 }
 
 #[test]
