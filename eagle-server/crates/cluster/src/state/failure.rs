@@ -8,7 +8,8 @@
 //! ```
 //! A voter that answers again keeps its FAIL mark for a while, because one of its replicas may be in the middle of an election. That
 //! wait is only 2 s if the replica is synchronous. A mark that was loaded from `nodes.conf` is only a suspicion, because the failure may be
-//! long over. It leads to FAIL after the node timeout, or when another node has marked the node as FAIL.
+//! long over. It leads to FAIL after the node timeout, or when another node has marked the node as FAIL. A node's own pings count as an
+//! answer once they have come for T/2.
 
 use super::effect::LogLevel;
 use super::node::{FailureReport, NodeKey};
@@ -161,7 +162,6 @@ impl ClusterState {
     /// Records the answer to a ping.
     pub(super) fn note_pong(&mut self, key: NodeKey) {
         let now_ms = self.now_ms;
-        let undo_ms = self.failure_validity_ms().min(self.node(key).failed_ms_max);
         let link = self
             .node(key)
             .outbound
@@ -173,7 +173,29 @@ impl ClusterState {
             // A ping sent before this connection was opened was sent again on it.
             node.answered_ms = node.ping_sent_ms.max(connected_ms);
         }
-        (node.ping_sent_ms, node.had_failed, node.is_suspicion_old) = (0, false, false);
+        (node.ping_sent_ms, node.pinging_since_ms) = (0, None);
+        self.note_alive(key);
+    }
+
+    /// Records a ping of the node. If it goes on pinging while this node's pings get no answer, a firewall blocks one of the two links.
+    /// Such a node would not become suspected, so it does not stay suspected either.
+    pub(super) fn note_ping(&mut self, key: NodeKey) {
+        let (now_ms, timeout_ms) = (self.now_ms, self.config.node_timeout_ms);
+        let node = self.node_mut(key);
+        if !node.is_unreachable() || node.ping_sent_ms == 0 {
+            node.pinging_since_ms = None;
+        } else if now_ms.saturating_sub(*node.pinging_since_ms.get_or_insert(now_ms))
+            > timeout_ms / 2
+        {
+            self.note_alive(key);
+        }
+    }
+
+    fn note_alive(&mut self, key: NodeKey) {
+        let now_ms = self.now_ms;
+        let undo_ms = self.failure_validity_ms().min(self.node(key).failed_ms_max);
+        let node = self.node_mut(key);
+        (node.had_failed, node.is_suspicion_old) = (false, false);
         let recovered = if node.flags.contains(NodeFlags::PFAIL) {
             node.flags.set(NodeFlags::PFAIL, false)
         } else if node.is_failed()

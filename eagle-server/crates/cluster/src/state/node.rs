@@ -67,6 +67,8 @@ pub(super) struct Node {
     /// The send time of the last ping that the node has answered directly (not by gossip) since this process started.
     pub answered_ms: u64,
     pub data_received_ms: u64,
+    /// Since when its pings have come, while it was marked as unreachable and has not answered.
+    pub pinging_since_ms: Option<u64>,
     /// When it was last seen to turn from a replica into a primary.
     pub promoted_ms: u64,
     /// When it was marked FAIL.
@@ -130,6 +132,7 @@ impl Node {
             pong_received_ms: 0,
             answered_ms: 0,
             data_received_ms: 0,
+            pinging_since_ms: None,
             promoted_ms: 0,
             failed_ms: 0,
             voted_ms: 0,

@@ -156,8 +156,11 @@ impl ClusterState {
     /// the node has a new config epoch.
     fn note_sender(&mut self, key: NodeKey, header: &Header) -> bool {
         self.witness_epoch(header.current_epoch.max(header.config_epoch));
-        let now_ms = self.now_ms;
+        let (now_ms, timeout_ms) = (self.now_ms, self.config.node_timeout_ms);
         let node = self.node_mut(key);
+        if now_ms.saturating_sub(node.data_received_ms) > timeout_ms {
+            node.pinging_since_ms = None;
+        }
         (node.data_received_ms, node.refusals) = (now_ms, 0);
         node.is_failure_seen = false;
         node.offset = header.offset;
@@ -207,6 +210,7 @@ impl ClusterState {
                 }
                 if kind == HeartbeatKind::Ping {
                     self.update_address(key, link, header);
+                    self.note_ping(key);
                 }
                 if kind == HeartbeatKind::Pong && peer.is_some() {
                     self.note_pong(key);

@@ -126,6 +126,13 @@ fn three_nodes_survive_the_loss_of_any_one_at_any_instant() {
     check_outages(outages::short::run, &["lost node", "firewall"]);
 }
 
+/// With this seed, a replica suspects the other one, whose firewall lets no ping in. It is then elected.
+#[test]
+fn a_suspected_node_counts_again_if_only_its_own_pings_arrive() {
+    let counts = &mut outages::Counts::new();
+    outages::short::run(336_832, counts).unwrap_or_else(|trace| panic!("{trace}"));
+}
+
 /// Runs the seeds of a simulation of outages, in which all `events` must happen.
 fn check_outages(run: fn(u64, &mut outages::Counts) -> Result<(), String>, events: &[&str]) {
     let count = if number("CLUSTER_SIM_SEED").is_some() {
@@ -136,7 +143,9 @@ fn check_outages(run: fn(u64, &mut outages::Counts) -> Result<(), String>, event
     let mut seeds = Seeds::new("CLUSTER_SIM_OUTAGES_SECONDS", "CLUSTER_SIM_SEED", 0, count);
     let mut counts = outages::Counts::new();
     let results = seeds.by_ref().map(|seed| run(seed, &mut counts));
-    let faults = Vec::from_iter(results.filter_map(Result::err).take(30));
+    // A long run names each fault at once.
+    let tell = |fault: &String| println!("{}", fault.lines().last().unwrap_or_default());
+    let faults = Vec::from_iter(results.filter_map(Result::err).inspect(tell).take(30));
     println!(
         "{} seeds from {}: {counts:#?}",
         seeds.taken(),
@@ -171,6 +180,8 @@ fn rare_outages_end_with_the_best_copy_too() {
         27_948_798_198,
         // With this seed, a replica that has lost data follows a successor whose shard it does not know, and is elected.
         22_059_960_532,
+        // With this seed, a replica that is no longer synchronous is elected, and lets a key expire before it compares its data.
+        336_369,
     ] {
         outages::run(seed, &mut outages::Counts::new()).unwrap_or_else(|trace| panic!("{trace}"));
     }

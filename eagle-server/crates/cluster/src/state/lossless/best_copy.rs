@@ -12,7 +12,7 @@
 use super::{Marks, TICK_MS};
 use crate::NodeId;
 use crate::lossless::message::Message;
-use crate::lossless::{DataSource, Loaded, Report};
+use crate::lossless::{DataSource, Loaded, Report, Rules};
 use crate::state::effect::LogLevel;
 use crate::state::node::{Node, NodeKey};
 use crate::state::open::ClusterState;
@@ -105,7 +105,12 @@ impl ClusterState {
     pub(super) fn doubt_own_copy(&mut self) {
         let comparison = &self.lossless.comparison;
         if let Some(own) = (comparison.own.clone()).filter(|_| comparison.lost_at.is_none()) {
-            self.begin_comparison(own.position);
+            // A node that has not served since its promotion has only let keys expire. Those writes must not outweigh acknowledged ones.
+            let has_served = self.known_term().primary == Some(self.my_id());
+            self.begin_comparison(match comparison.promoted_at.filter(|_| !has_served) {
+                Some(offset) => own.position.until(offset),
+                None => own.position,
+            });
         }
     }
 
