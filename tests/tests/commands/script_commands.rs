@@ -56,9 +56,10 @@ fn scripts_may_call_commands_on_data_of_every_kind() {
             let mut client = server.client();
             client.call(&["FLUSHALL"]).assert_ok();
             fill(&mut client);
-            // Arrays are a later type, also where they only prepare a command that Redis 7.0 has.
+            // Arrays and roles are later, also where they only prepare a command that Redis 7.0 has.
             let is_known = case.names().iter().any(|name| theirs.contains(name))
-                && !case.text.starts_with("AR");
+                && !case.text.starts_with("AR")
+                && !case.text.contains("SETROLE");
             if server.kind() == Kind::Redis && !is_known {
                 return None;
             }

@@ -646,7 +646,7 @@ fn failover(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     if let Some(refusal) = refusal {
         return Err(CommandError::new(refusal));
     }
-    failover::begin(node, handover);
+    failover::begin(node, handover, 0);
     cx.reply_ok()
 }
 

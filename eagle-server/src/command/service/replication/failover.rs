@@ -39,8 +39,8 @@ pub fn find(node: &Node, address: &PrimaryAddress) -> Option<Arc<Replica>> {
     node.replicas.all().into_iter().find(is_meant)
 }
 
-/// Starts a failover. The caller has locked all slots.
-pub fn begin(node: &Node, handover: Handover) {
+/// Starts a failover. The caller has locked all slots. The time is not used, because the pause follows the steady clock.
+pub fn begin(node: &Node, handover: Handover, _now_ms: u64) {
     match &handover.target {
         Some(PrimaryAddress { host, port }) => {
             tracing::info!("FAILOVER requested to {host}:{port}.")
