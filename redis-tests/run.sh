@@ -2,7 +2,7 @@
 # shellcheck source-path=SCRIPTDIR
 # Runs the test suites of Redis 7.0, Redis 8.0 and Valkey 9.1 against a server binary. README.md describes the modes.
 #
-# usage: redis-tests/run.sh [--all | --quick] [--tls] [--mode MODE] [--no-skip] [--list] [FILE...]
+# usage: redis-tests/run.sh [--all | --quick] [--tls] [--mode MODE[,MODE...]] [--no-skip] [--list] [FILE...]
 #        redis-tests/run.sh --job MODE NAME
 #   MODE         standalone, nodebug, service, cluster, namespace, proxy, replica, internal, tls, legacy-cluster, sentinel, redis-8.8,
 #                redis-8.0, valkey-9.1, or one of the last two with -internal, -cluster or -tls at its end (default: of each, what shows something new)
@@ -33,9 +33,16 @@ modes=(standalone nodebug service cluster namespace proxy replica internal tls l
 modes+=(redis-8.8 {redis-8.0,valkey-9.1}{,-internal,-cluster,-tls})
 known=" ${modes[*]} " skipping=yes files=() whole=no all=no units_tls=no action=run_all
 usage() { sed -n '3,/^set/{/^#/p}' run.sh && exit 2; }
+choose_modes() {
+  local mode
+  IFS=, read -ra modes <<<"$1"
+  for mode in "${modes[@]:-}"; do
+    [[ $known == *" $mode "* ]] || usage
+  done
+}
 while (($#)); do
   case $1 in
-    --mode) [[ $known == *" ${2:-} "* ]] || usage && modes=("$2") whole=yes && shift ;;
+    --mode) choose_modes "${2:-}" && whole=yes && shift ;;
     --quick) modes=(standalone cluster) ;;
     --all) whole=yes all=yes ;;
     --tls) units_tls=yes whole=yes && { ((${#modes[@]} == 1)) || modes=(tls legacy-cluster sentinel); } ;;

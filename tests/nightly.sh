@@ -8,7 +8,9 @@
 #   presets  the tests that take a preset in turn, each without one, with `durable` and with `cache`
 #   threads  integration tests, on servers with 128 threads
 #   compressed  comparisons, crashes, damages, paging and the quick suites, with every value compressed
-#   suites   each file and unit of the suites of Redis and Valkey, in all its modes
+#   suites   each file and unit of the suites of Redis and Valkey, in all modes but those of the next two parts
+#   later    the files of Redis 8.0 and Valkey 9.1 that start their own servers, without Valkey's cluster files
+#   valkey-cluster  Valkey's cluster files
 #   tls      the suite of Redis 7.0 with TLS
 #
 #   NIGHTLY_SEED     repeats an earlier run
@@ -45,7 +47,7 @@ part_models() {
 
 part_cases() {
   set_all SECONDS "${NIGHTLY_SECONDS:-120}"
-  EAGLEDB_ALL=1 EAGLEDB_TEST_THREADS=$((2 * $(nproc))) tests/run.sh --again integration
+  EAGLEDB_ALL=1 tests/run.sh --again integration
 }
 
 part_presets() {
@@ -61,9 +63,24 @@ part_threads() {
   EAGLEDB_ARGS='--worker-threads 128' EAGLEDB_TEST_THREADS=$((2 * $(nproc))) tests/run.sh --again integration
 }
 
-# suites OPTION
+# suites OPTION...
 suites() {
-  tests/run.sh build && EAGLEDB_BIN=${EAGLEDB_BIN:-$target/debug/eagledb} redis-tests/run.sh "$1"
+  tests/run.sh build && EAGLEDB_BIN=${EAGLEDB_BIN:-$target/debug/eagledb} redis-tests/run.sh "$@"
+}
+
+# suites_of PART: runs all files in the modes of that part.
+suites_of() {
+  local mode part modes=
+  for mode in $(redis-tests/run.sh --all --list | cut -d ' ' -f 1 | uniq); do
+    case $mode in
+      lists) continue ;;
+      valkey-*-cluster) part=valkey-cluster ;;
+      *.?-*) part=later ;;
+      *) part=suites ;;
+    esac
+    [[ $part != "$1" ]] || modes+=${modes:+,}$mode
+  done
+  suites --all --mode "$modes"
 }
 
 part_compressed() {
@@ -77,9 +94,10 @@ part_compressed() {
   EAGLEDB_DEFAULTS='compression all' suites --quick && return $status
 }
 
-(($#)) || set -- quick models cases presets threads compressed suites tls
+parts=(quick models cases presets threads compressed suites later valkey-cluster tls)
+(($#)) || set -- "${parts[@]}"
 for part; do
-  [[ $part =~ ^(quick|models|cases|presets|threads|compressed|suites|tls)$ ]] || { sed -n '2,/^set /s/^# \?//p' tests/nightly.sh && exit 2; }
+  [[ " ${parts[*]} " == *" $part "* ]] || { sed -n '2,/^set /s/^# \?//p' tests/nightly.sh && exit 2; }
 done
 
 echo "NIGHTLY_SEED=$seed"
@@ -87,11 +105,13 @@ set_all SEED "$seed"
 mkdir -p "$target/nightly"
 failed=()
 for part; do
+  began=$SECONDS
   case $part in
-    suites) reports=redis-tests/.work/log && suites --all ;;
+    suites | later | valkey-cluster) reports=redis-tests/.work/log && suites_of "$part" ;;
     tls) reports=redis-tests/.work/log && suites --tls ;;
     *) reports=$target/tests && ("part_$part") ;;
   esac || failed+=("$part")
+  echo "The part $part took $((SECONDS - began)) s."
   rm -rf "$target/nightly/$part"
   [[ ! -d $reports ]] || cp -R "$reports" "$target/nightly/$part"
 done
