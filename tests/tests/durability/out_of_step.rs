@@ -21,6 +21,12 @@ struct Replica {
 impl Replica {
     /// Takes the next connection, and answers until the replica asks for the stream. Returns what it asks for.
     fn accept(listener: &TcpListener) -> (Replica, Vec<String>) {
+        Replica::accept_as(listener, "8.0.0")
+    }
+
+    /// Like `accept`, as this version of Redis.
+    fn accept_as(listener: &TcpListener, version: &str) -> (Replica, Vec<String>) {
+        let hello = request(&["server", "redis", "version", version]);
         let (stream, _) = listener.accept().unwrap();
         stream.set_read_timeout(Some(LONG)).unwrap();
         let mut replica = Replica {
@@ -31,6 +37,7 @@ impl Replica {
             match words[0].to_ascii_uppercase().as_str() {
                 "PSYNC" => return (replica, words),
                 "PING" => replica.send(b"+PONG\r\n"),
+                "HELLO" => replica.send(hello.as_bytes()),
                 _ => replica.send(b"+OK\r\n"),
             }
         }
@@ -261,4 +268,28 @@ fn padding_counts_together_with_the_next_request() {
     wait_for_key(&server, "a");
     let offset = server.client().info("slave_repl_offset");
     assert_eq!(offset, stream.len().to_string());
+}
+
+/// Before Redis 8, a document stays when JSON.DEL deletes its last child.
+#[test]
+fn a_restarted_replica_empties_documents_as_its_primary_does() {
+    let (listener, mut server, mut replica) = followed();
+    replica.synchronize();
+    replica.send(request(&["SET", "a", "1"]).as_bytes());
+    wait_for_key(&server, "a");
+    for (version, documents) in [("7.4.1", 1), ("8.0.0", 0)] {
+        server.stop();
+        server.start();
+        let (mut replica, asked) = Replica::accept_as(&listener, version);
+        assert_eq!(asked[1], ID);
+        let stream = [
+            &["JSON.SET", "document", "$", r#"{"child":1}"#][..],
+            &["JSON.DEL", "document", "$.child"],
+            &["SET", version, "1"],
+        ];
+        replica.send(format!("+CONTINUE\r\n{}", stream.map(request).concat()).as_bytes());
+        wait_for_key(&server, version);
+        let found = server.client().call(&["EXISTS", "document"]).int();
+        assert_eq!(found, documents, "{version}");
+    }
 }

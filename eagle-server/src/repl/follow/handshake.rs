@@ -158,9 +158,49 @@ pub(crate) fn tell_node_id(wire: &mut Wire, id: &[u8]) -> io::Result<()> {
     wire.line().map(drop)
 }
 
+/// Sends a request, and reads its reply of any type.
+fn call(wire: &mut Wire, words: &[&[u8]]) -> io::Result<Reply> {
+    const REPLY_BYTES_MAX: usize = 1 << 20;
+    wire.send(&[words])?;
+    loop {
+        match Reply::parse(wire.bytes(), &ReplyLimits::default()) {
+            Ok(Some((reply, len))) => {
+                wire.pass(len);
+                return Ok(reply);
+            }
+            Ok(None) if wire.bytes().len() < REPLY_BYTES_MAX => wire.read_more()?,
+            _ => {
+                let request = shown(&words.join(&b' '));
+                let text = format!("Wrong reply to {request} from master");
+                return Err(io::Error::other(text));
+            }
+        };
+    }
+}
+
+/// The value of the field `name`, in a reply that is an array of names and values.
+fn field<'a>(reply: &'a Reply, name: &str) -> Option<&'a Reply> {
+    let Reply::Array(items) = reply else {
+        return None;
+    };
+    items.chunks(2).find_map(|pair| match pair {
+        [Reply::Bulk(key), value] if key == name.as_bytes() => Some(value),
+        _ => None,
+    })
+}
+
+/// Asks the primary for its version of Redis; `None` if it is no Redis, or does not tell. Every user may send HELLO.
+pub(crate) fn redis_version(wire: &mut Wire) -> io::Result<Option<Vec<u8>>> {
+    let reply = call(wire, &[b"HELLO", b"2"])?;
+    let text = |name| match field(&reply, name) {
+        Some(Reply::Bulk(text)) => Some(text.clone()),
+        _ => None,
+    };
+    Ok(text("version").filter(|_| text("server").is_some_and(|name| name == b"redis")))
+}
+
 /// Asks the primary how many bytes its keys take; `None` if it does not tell, as the user may not be allowed to ask.
 pub fn keyspace_bytes(wire: &mut Wire) -> io::Result<Option<u64>> {
-    const REPLY_BYTES_MAX: usize = 1 << 20;
     const NO_KEYS: [&str; 5] = [
         "startup.allocated",
         "replication.backlog",
@@ -168,25 +208,10 @@ pub fn keyspace_bytes(wire: &mut Wire) -> io::Result<Option<u64>> {
         "clients.normal",
         "aof.buffer",
     ];
-    wire.send(&[&[b"MEMORY", b"STATS"]])?;
-    let (reply, len) = loop {
-        match Reply::parse(wire.bytes(), &ReplyLimits::default()) {
-            Ok(Some(parsed)) => break parsed,
-            Ok(None) if wire.bytes().len() < REPLY_BYTES_MAX => wire.read_more()?,
-            _ => return Err(io::Error::other("Wrong reply to MEMORY STATS from master")),
-        };
-    };
-    wire.pass(len);
-    let Reply::Array(figures) = reply else {
-        return Ok(None);
-    };
-    let figure = |name: &str| {
-        figures.chunks(2).find_map(|pair| match pair {
-            [Reply::Bulk(key), Reply::Integer(bytes)] if key == name.as_bytes() => {
-                u64::try_from(*bytes).ok()
-            }
-            _ => None,
-        })
+    let reply = call(wire, &[b"MEMORY", b"STATS"])?;
+    let figure = |name| match field(&reply, name) {
+        Some(Reply::Integer(bytes)) => u64::try_from(*bytes).ok(),
+        _ => None,
     };
     let others = NO_KEYS.into_iter().filter_map(figure);
     Ok(figure("total.allocated").map(|total| others.fold(total, u64::saturating_sub)))

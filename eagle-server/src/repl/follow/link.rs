@@ -257,21 +257,25 @@ pub struct Following {
 impl Following {
     /// Takes the notes of the snapshot that begins a primary's stream or an append-only file.
     pub(crate) fn note_origin(&self, notes: &[(Vec<u8>, Vec<u8>)]) {
-        let is_old = |(name, value): &(Vec<u8>, Vec<u8>)| {
-            name == b"redis-ver" && matches!(value[..], [..=b'7', b'.', ..])
-        };
         let is_eagledb = notes.iter().any(|(name, _)| name.starts_with(b"eagledb"));
+        let version = notes.iter().find(|(name, _)| name == b"redis-ver");
+        self.note_writer(is_eagledb, version.map(|(_, version)| &version[..]));
+    }
+
+    /// Records which kind of server writes the stream or the file.
+    pub(crate) fn note_writer(&self, is_eagledb: bool, redis_version: Option<&[u8]>) {
+        let is_old = matches!(redis_version, Some([..=b'7', b'.', ..]));
         self.is_from_before_redis_8
-            .store(notes.iter().any(is_old) && !is_eagledb, Relaxed);
+            .store(is_old && !is_eagledb, Relaxed);
         self.is_from_eagledb.store(is_eagledb, Relaxed);
     }
 
-    /// Whether EagleDB has written that snapshot. False if this process has loaded none.
+    /// Whether EagleDB writes the stream or the file. False if that is unknown.
     pub(crate) fn is_from_eagledb(&self) -> bool {
         self.is_from_eagledb.load(Relaxed)
     }
 
-    /// Whether a Redis before 8.0 has written that snapshot. False if this process has loaded none.
+    /// Whether a Redis before 8.0 writes the stream or the file. False if that is unknown.
     pub(crate) fn is_from_before_redis_8(&self) -> bool {
         self.is_from_before_redis_8.load(Relaxed)
     }

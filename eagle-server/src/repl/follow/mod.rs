@@ -15,7 +15,9 @@ mod socket;
 mod wire;
 
 pub use handshake::{AS_VALKEY, Answer, Introduction, ask, greet, keyspace_bytes};
-pub(crate) use handshake::{ask_ancestry, introduce, is_password_derived, node_id, tell_node_id};
+pub(crate) use handshake::{
+    ask_ancestry, introduce, is_password_derived, node_id, redis_version, tell_node_id,
+};
 pub use link::{Following, Link, LinkPhase, OwnKey, Recast};
 pub use payload::{Length, Payload};
 pub use socket::Dialing;

@@ -11,7 +11,7 @@ use crate::node::{Node, Thread};
 use crate::repl::ancestry::Ancestry;
 use crate::repl::follow::{
     Answer, Dialing, Introduction, Payload, Wire, ask, ask_ancestry, introduce, node_id,
-    tell_node_id,
+    redis_version, tell_node_id,
 };
 use crate::repl::{HandoverPhase, History, Link, LinkPhase, random_hex_id};
 use eagle_base::config::Config;
@@ -207,6 +207,11 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
         (id, has)
     });
     let position = position.as_ref().map(|(id, has)| (id.as_str(), *has));
+    // Without a snapshot, nothing in the stream says which kind of server writes it.
+    let version = match primary {
+        None if continues => redis_version(&mut wire)?,
+        _ => None,
+    };
     let hands_over = node.failover.phase() == HandoverPhase::InProgress;
     let answer = ask(&mut wire, position, hands_over)?;
     match answer {
@@ -221,6 +226,10 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
         Answer::Continue(id) => {
             tracing::info!("Successful partial resynchronization with master.");
             tracing::info!("MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.");
+            if primary.is_some() || version.is_some() {
+                node.following
+                    .note_writer(primary.is_some(), version.as_deref());
+            }
             // `+CONTINUE` without an ID confirms the ID that was asked for.
             let id = id.or_else(|| position.map(|(id, _)| id.to_owned()));
             let is_other = id
