@@ -135,20 +135,29 @@ fn steps(counted: &Counted, way: Way, case: &Case, n: usize) -> Option<u64> {
 }
 
 /// The measured growth, if it is too large.
+///
+/// A transaction that has allocated 64 KiB begins to reuse its blocks (`eagle-core/src/pmem/steps.rs`), so each later command takes about
+/// half as many steps more. That happens only once. So a growth counts only if it goes on when the work is doubled again.
 fn steepness(counted: &Counted, way: Way, case: &Case, few: usize) -> Option<String> {
-    let small = steps(counted, way, case, few)?;
-    let growth_to = |large: u64| large.saturating_sub(NOISE) as f64 / small as f64;
-    let mut large = u64::MAX;
-    for _ in 0..COUNTS_MAX {
-        large = large.min(steps(counted, way, case, few * TIMES)?);
-        if growth_to(large) <= GROWTH_MAX {
-            break;
+    // The steps for work of size `n`, and whether they are too many for `times` as much work as took `before` steps.
+    let grown = |before: u64, n: usize, times: usize| {
+        let growth_max = GROWTH_MAX.powf((times as f64).log(TIMES as f64));
+        let most = (growth_max * before as f64) as u64 + NOISE;
+        let mut least = u64::MAX;
+        for _ in 0..COUNTS_MAX {
+            least = least.min(steps(counted, way, case, n)?);
+            if least <= most {
+                break;
+            }
         }
-    }
-    let growth = growth_to(large);
+        Some((least, least > most))
+    };
+    let small = steps(counted, way, case, few)?;
+    let (large, is_steep) = grown(small, few * TIMES, TIMES)?;
+    let growth = large.saturating_sub(NOISE) as f64 / small as f64;
     let line = format!("{growth:5.1} ({small}, {large}) {way:?}: {}", case.text);
     println!("{line}");
-    (growth > GROWTH_MAX).then_some(line)
+    (is_steep && grown(large, few * TIMES * 2, 2)?.1).then_some(line)
 }
 
 /// Returns the cases that the environment variables select. By default, it returns one of every `one_in` cases.
