@@ -65,7 +65,8 @@ part_threads() {
 
 # suites OPTION...
 suites() {
-  tests/run.sh build && EAGLEDB_BIN=${EAGLEDB_BIN:-$target/debug/eagledb} redis-tests/run.sh "$@"
+  [[ -n ${EAGLEDB_BIN:-} ]] || tests/run.sh build || return
+  EAGLEDB_BIN=${EAGLEDB_BIN:-$target/debug/eagledb} redis-tests/run.sh "$@"
 }
 
 # suites_of PART: runs all files in the modes of that part.
