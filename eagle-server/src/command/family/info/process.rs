@@ -298,7 +298,9 @@ pub(super) fn cpu(report: &mut Report, cx: &Context<'_>) {
         report.field(name, format_args!("{seconds}.{us:06}"));
     }
     if cx.config.manners().info_has_valkey_fields {
-        let active_s = (user + system).as_secs_f64();
+        // The two parts are counted in ticks of 10 ms, so their sum is still 0 after a quick start.
+        let active = eagle_core::process::usage::main_thread_time();
+        let active_s = active.unwrap_or(user + system).as_secs_f64();
         report.field(
             "used_active_time_main_thread",
             format_args!("{active_s:.6}"),
