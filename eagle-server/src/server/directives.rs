@@ -240,10 +240,16 @@ pub(super) fn follow_config(node: &Arc<Node>) {
     });
     command::foreign_nodes::restore(node);
     command::sharing::secret::follow_password(node);
+    if let Some(cluster) = &node.cluster {
+        follow_profile(node, Arc::downgrade(cluster));
+    }
+}
+
+/// Call this after the listeners have their hook. Hooks run in order, and the node must not announce a port that it then fails to bind.
+pub(super) fn follow_cluster_config(node: &Node) {
     let Some(cluster) = node.cluster.as_ref().map(Arc::downgrade) else {
         return;
     };
-    follow_profile(node, cluster.clone());
     node.config
         .on_apply(cluster::start::DIRECTIVES, move |change| {
             match cluster.upgrade() {

@@ -7,6 +7,7 @@ use crate::net::{Listener, Listening, Pool};
 use crate::node::Node;
 use crate::node::repair::{Origin, Replacement};
 use crate::opening::Source;
+use crate::server::directives::follow_cluster_config;
 use crate::server::service_manager::ServiceManager;
 use crate::server::signals;
 use crate::session::{PauseMode, PausedBy};
@@ -71,6 +72,7 @@ pub(super) async fn serve_until_shutdown(
     };
     let listening = Listening::start(node, &pool, listeners)
         .map_err(|error| format!("Can't accept connections: {error}"))?;
+    follow_cluster_config(node);
     if loaded.is_none() {
         loaded = Some(loading.await);
     }

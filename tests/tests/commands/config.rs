@@ -88,6 +88,41 @@ fn the_port_moves_and_open_connections_stay() {
 }
 
 #[test]
+fn a_cluster_node_never_announces_a_port_that_it_cannot_bind() {
+    let sentinel_port = eagledb_tests::port::Port::claim();
+    let server = Launch::eagledb()
+        .cluster_node(60_000)
+        .option("cluster-sentinel-name", "main")
+        .option("cluster-sentinel-port", &sentinel_port.number().to_string())
+        .start();
+    let mut client = server.client();
+    let slots = ["CLUSTER", "ADDSLOTSRANGE", "0", "16383"];
+    client.call(&slots).assert_ok();
+    wait_until("the cluster to be up", LIMIT, || {
+        client
+            .call(&["CLUSTER", "INFO"])
+            .text()
+            .contains("cluster_state:ok")
+    });
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = taken.local_addr().unwrap().port().to_string();
+    let mut sentinel = Client::connect(sentinel_port.number()).unwrap();
+    std::thread::scope(|threads| {
+        let setting = threads.spawn(|| {
+            for _ in 0..1000 {
+                client
+                    .call(&["CONFIG", "SET", "port", &port])
+                    .expect_error();
+            }
+        });
+        while !setting.is_finished() {
+            let address = sentinel.call(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main"]);
+            assert_eq!(address.items()[1].text(), server.port().to_string());
+        }
+    });
+}
+
+#[test]
 fn a_rewritten_file_is_what_the_server_starts_with() {
     let text = "# kept\nmaxmemory 10mb\nlatency-tracking no\n";
     let mut server = Launch::eagledb().config_file(text).start();
