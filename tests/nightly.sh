@@ -8,7 +8,8 @@
 #   presets  the tests that take a preset in turn, each without one, with `durable` and with `cache`
 #   threads  integration tests, on servers with 128 threads
 #   compressed  comparisons, crashes, damages, paging and the quick suites, with every value compressed
-#   suites   each file and unit of the suites of Redis and Valkey, in all modes but those of the next two parts
+#   suites   each file of the suites of Redis and Valkey, in all modes but those of the next three parts
+#   units    the units of Redis's two suites of many servers, for the cluster and for Sentinel
 #   later    the files of Redis 8.0 and Valkey 9.1 that start their own servers, without Valkey's cluster files
 #   valkey-cluster  Valkey's cluster files
 #   tls      the suite of Redis 7.0 with TLS
@@ -75,6 +76,7 @@ suites_of() {
   for mode in $(redis-tests/run.sh --all --list | cut -d ' ' -f 1 | uniq); do
     case $mode in
       lists) continue ;;
+      legacy-cluster | sentinel) part=units ;;
       valkey-*-cluster) part=valkey-cluster ;;
       *.?-*) part=later ;;
       *) part=suites ;;
@@ -95,7 +97,7 @@ part_compressed() {
   EAGLEDB_DEFAULTS='compression all' suites --quick && return $status
 }
 
-parts=(quick models cases presets threads compressed suites later valkey-cluster tls)
+parts=(quick models cases presets threads compressed suites units later valkey-cluster tls)
 (($#)) || set -- "${parts[@]}"
 for part; do
   [[ " ${parts[*]} " == *" $part "* ]] || { sed -n '2,/^set /s/^# \?//p' tests/nightly.sh && exit 2; }
@@ -108,7 +110,7 @@ failed=()
 for part; do
   began=$SECONDS
   case $part in
-    suites | later | valkey-cluster) reports=redis-tests/.work/log && suites_of "$part" ;;
+    suites | units | later | valkey-cluster) reports=redis-tests/.work/log && suites_of "$part" ;;
     tls) reports=redis-tests/.work/log && suites --tls ;;
     *) reports=$target/tests && ("part_$part") ;;
   esac || failed+=("$part")

@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [quick, models, cases, presets, threads, compressed, suites, later, valkey-cluster, tls]
+        part: [quick, models, cases, presets, threads, compressed, suites, units, later, valkey-cluster, tls]
     runs-on: ubuntu-latest
     timeout-minutes: 350
     # As in ci.yml.
