@@ -291,7 +291,7 @@ impl Node {
             || self.is_damaged()
     }
 
-    /// Returns true if this cluster primary may have lost writes, and has not yet compared its data with that of its replicas.
+    /// Returns true if this cluster primary may lack writes: it has not yet compared its data with that of its replicas, or has no term.
     pub(crate) fn may_lack_writes(&self) -> bool {
         let gate = self.cluster.as_deref().map(eagle_cluster::lossless::gate);
         gate.is_some_and(|gate| gate.may_lack_writes()) && !self.following.is_replica()

@@ -27,7 +27,7 @@ pub struct Ticket(u64);
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Admission {
     Run,
-    /// The owner of its slot is being decided.
+    /// The owner of its slot is being decided, or the primary has no term yet.
     Wait,
     Refuse(String),
 }
@@ -45,7 +45,7 @@ pub enum Confirmation {
 pub struct Gate {
     is_on: AtomicBool,
     is_primary: AtomicBool,
-    /// The verdict has a refusal or unsettled slots.
+    /// The verdict has a refusal or unsettled slots, or lacks a term.
     is_troubled: AtomicBool,
     /// A copy of [`Rules::may_lack_writes`](super::Rules::may_lack_writes) that client threads can read without a lock.
     may_lack_writes: AtomicBool,
@@ -131,9 +131,9 @@ impl Gate {
         self.is_primary.load(SeqCst)
     }
 
-    /// Returns true if this node may have lost writes and has not yet compared its data with its replicas. Until then it must make no
-    /// writes of its own, not even expire keys. Such writes would get a new replication ID, and so would make its data look newer than that
-    /// of the replicas.
+    /// Returns true if this node may lack writes: it has not yet compared its data with its replicas, or has no term. Until then it must
+    /// make no writes of its own, not even expire keys. Such writes would get a new replication ID, and so would make its data look newer
+    /// than that of the replicas.
     #[inline]
     pub fn may_lack_writes(&self) -> bool {
         self.may_lack_writes.load(Relaxed)
@@ -176,6 +176,7 @@ impl Gate {
         let verdict = &self.inner.lock().verdict;
         match (&verdict.refusal, &verdict.unsettled) {
             (Some(reason), _) => Admission::Refuse(reason.clone()),
+            _ if verdict.lacks_term() => Admission::Wait,
             (None, Some(slots)) if slot().is_none_or(|slot| slots.contains(slot)) => {
                 Admission::Wait
             }
@@ -394,7 +395,8 @@ impl Gate {
         }
         self.position.store(inner.position(), SeqCst);
         self.lease_until_ms.store(verdict.lease_until_ms, SeqCst);
-        let is_troubled = verdict.refusal.is_some() || verdict.unsettled.is_some();
+        let is_troubled =
+            verdict.refusal.is_some() || verdict.unsettled.is_some() || verdict.lacks_term();
         self.is_troubled.store(is_troubled, SeqCst);
         if verdict.gives_up && !before.gives_up {
             self.period.fetch_add(1, SeqCst);
@@ -408,6 +410,25 @@ impl Gate {
 mod tests {
     use super::*;
     use Confirmation::{Given, Pending, Void};
+
+    #[test]
+    fn a_primary_runs_no_request_before_it_has_a_term() {
+        let gate = Gate::default();
+        let shard = NodeId::parse(&[b's'; 40]);
+        for (term, admission) in [
+            (None, Admission::Wait),
+            (Some(Term::default()), Admission::Run),
+        ] {
+            gate.prepare(&Role::Primary(Verdict {
+                shard,
+                term,
+                ..Verdict::default()
+            }));
+            assert_eq!(gate.admit(|| Some(0)), admission);
+        }
+        gate.prepare(&Role::Replica);
+        assert_eq!(gate.admit(|| Some(0)), Admission::Run);
+    }
 
     #[test]
     fn a_reply_needs_the_connected_replica_the_lease_and_the_same_period() {

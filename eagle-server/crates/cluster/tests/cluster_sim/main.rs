@@ -182,6 +182,11 @@ fn rare_outages_end_with_the_best_copy_too() {
         22_059_960_532,
         // With this seed, a replica that is no longer synchronous is elected, and lets a key expire before it compares its data.
         336_369,
+        // With these seeds, the replica with the best copy is elected before its link has been up, so it has reported no offset.
+        724_118,
+        725_500,
+        726_194,
+        726_424,
     ] {
         outages::run(seed, &mut outages::Counts::new()).unwrap_or_else(|trace| panic!("{trace}"));
     }

@@ -12,7 +12,7 @@
 use super::{Marks, TICK_MS};
 use crate::NodeId;
 use crate::lossless::message::Message;
-use crate::lossless::{DataSource, Loaded, Report, Rules};
+use crate::lossless::{DataSource, Loaded, Report};
 use crate::state::effect::LogLevel;
 use crate::state::node::{Node, NodeKey};
 use crate::state::open::ClusterState;
@@ -36,8 +36,8 @@ pub(super) struct Comparison {
     /// Set after this replica got a new primary: the ID of the shard that its data came from. If the new primary turns out to be in another
     /// shard, the data does not count in comparisons. The ID is saved in `nodes.conf`, and cleared when the link to the new primary is up.
     pub data_shard: Option<NodeId>,
-    /// The replication offset at which this node was promoted. It is saved in `nodes.conf`, and kept until all nodes of the shard replicate
-    /// from this primary.
+    /// The replication offset at which this node was promoted, or 0 if its link had not been up since its start. It is saved in
+    /// `nodes.conf`, and kept until all nodes of the shard replicate from this primary.
     pub promoted_at: Option<u64>,
     /// The other nodes' descriptions of their copies of the data. If a node reports that it cannot open its pool, that is also saved in
     /// `nodes.conf`.
@@ -105,12 +105,7 @@ impl ClusterState {
     pub(super) fn doubt_own_copy(&mut self) {
         let comparison = &self.lossless.comparison;
         if let Some(own) = (comparison.own.clone()).filter(|_| comparison.lost_at.is_none()) {
-            // A node that has not served since its promotion has only let keys expire. Those writes must not outweigh acknowledged ones.
-            let has_served = self.known_term().primary == Some(self.my_id());
-            self.begin_comparison(match comparison.promoted_at.filter(|_| !has_served) {
-                Some(offset) => own.position.until(offset),
-                None => own.position,
-            });
+            self.begin_comparison(own.position);
         }
     }
 

@@ -12,7 +12,7 @@ use super::{LEASE_MS, TICK_MS};
 use crate::NodeId;
 use crate::lossless::message::Message;
 use crate::lossless::record::{NODES_MAX, Record, ids_text};
-use crate::lossless::{Rules, Term, Verdict};
+use crate::lossless::{Term, Verdict};
 use crate::moves::Stage;
 use crate::state::effect::LogLevel;
 use crate::state::node::NodeKey;
@@ -449,7 +449,7 @@ impl ClusterState {
             lease_until_ms: holder.map_or(0, Holder::lease_until_ms),
             refusal: (is_unfit || stalled_ms >= PATIENCE_MS)
                 .then(|| self.reason_not_to_serve())
-                .or_else(|| self.may_lack_writes().then(|| COMPARES.to_owned())),
+                .or_else(|| self.doubts_own_data().then(|| COMPARES.to_owned())),
             gives_up: is_unfit || stalled_ms >= PATIENCE_MS + self.config.node_timeout_ms,
             unsettled,
         };
