@@ -89,7 +89,7 @@ impl Default for Release {
 }
 
 /// The value of `name` in a flat array of names and values.
-fn field<'r>(reply: &'r Reply, name: &str) -> Option<&'r Reply> {
+pub(super) fn field<'r>(reply: &'r Reply, name: &str) -> Option<&'r Reply> {
     let Reply::Array(items) = reply else {
         return None;
     };

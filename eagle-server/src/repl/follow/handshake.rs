@@ -2,6 +2,7 @@
 
 use super::wire::Wire;
 use crate::repl::ancestry::{self, Ancestry};
+use crate::repl::releases::field;
 use bytes::Bytes;
 use eagle_base::config::Settings;
 use eagle_base::config::topic::preset::Preset;
@@ -176,17 +177,6 @@ fn call(wire: &mut Wire, words: &[&[u8]]) -> io::Result<Reply> {
             }
         };
     }
-}
-
-/// The value of the field `name`, in a reply that is an array of names and values.
-fn field<'a>(reply: &'a Reply, name: &str) -> Option<&'a Reply> {
-    let Reply::Array(items) = reply else {
-        return None;
-    };
-    items.chunks(2).find_map(|pair| match pair {
-        [Reply::Bulk(key), value] if key == name.as_bytes() => Some(value),
-        _ => None,
-    })
 }
 
 /// Asks the primary for its version of Redis; `None` if it is no Redis, or does not tell. Every user may send HELLO.
