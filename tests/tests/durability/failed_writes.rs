@@ -81,6 +81,10 @@ fn checks_for_clients_do_not_hold_for_a_primary() {
             "DEBUG REPLICATE HSETEX h FIELDS 1 f 1 PXAT 4102444800000",
             "DEBUG REPLICATE HPEXPIREAT h 4102444801000 FIELDS 1 g NX",
             "DEBUG REPLICATE HPEXPIREAT h 4102444802000 XX GT FIELDS 1 g",
+            // As Redis 8.8 sends them. The client's last command was `SET c 3 IFNE get GET`.
+            "DEBUG REPLICATE SET a 1 IFNE x IFNE y",
+            "DEBUG REPLICATE SET b 2 IFNE x NX PXAT 4102444800000",
+            "DEBUG REPLICATE SET c 3 IFNE",
         ],
     );
     wait_counted(&mut client);
@@ -89,6 +93,10 @@ fn checks_for_clients_do_not_hold_for_a_primary() {
         assert_eq!(call(&mut ours, line), call(&mut client, line), "{line}");
     }
     assert_eq!(call(&mut ours, "LINDEX cut 1").text(), "c");
+    for (key, value) in [("a", "1"), ("b", "2"), ("c", "3")] {
+        assert_eq!(ours.call(&["GET", key]).text(), value);
+    }
+    assert_eq!(call(&mut ours, "EXPIRETIME b").int(), 4_102_444_800);
     let times = call(&mut ours, "HPEXPIRETIME h FIELDS 2 f g");
     let times: Vec<i64> = times.items().iter().map(|time| time.int()).collect();
     assert_eq!(times, [4_102_444_800_000, 4_102_444_802_000]);

@@ -133,6 +133,23 @@ impl<'a> SetOptions<'a> {
         Ok(options)
     }
 
+    /// Parses the options of a SET that another server has run, so its conditions have held. Redis 8.8 replicates SET with several
+    /// conditions. It also removes each word `GET`, even if that word is the operand of a condition.
+    #[cold]
+    pub fn parse_without_conditions(mut args: Args<'a>) -> Result<SetOptions<'a>, CommandError> {
+        let mut options = SetOptions::default();
+        while !args.is_empty() {
+            if Comparison::is_keyword(args.rest()[0]) {
+                args.word()?;
+                args.word().ok();
+            } else if !options.accept_common(&mut args)? {
+                return Err(errors::SYNTAX);
+            }
+            options.condition = Condition::Always;
+        }
+        Ok(options)
+    }
+
     /// Parses the options of MSETEX.
     pub fn parse_many(mut args: Args<'a>) -> Result<SetOptions<'a>, CommandError> {
         let mut options = SetOptions::default();

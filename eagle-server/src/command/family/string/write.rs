@@ -67,7 +67,10 @@ fn set_keys(argv: &[&[u8]]) -> KeyRefs {
 
 fn set(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, value) = (args.word()?, args.word()?);
-    let options = SetOptions::parse(args)?;
+    let options = match SetOptions::parse(args) {
+        Err(_) if cx.origin().has_run_before() => SetOptions::parse_without_conditions(args),
+        parsed => parsed,
+    }?;
     let ttl = options.ttl(cx)?;
     if options.get {
         // Reply before the value is replaced, so that a long string can be written straight from its chunks. If a
