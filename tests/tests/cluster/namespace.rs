@@ -311,6 +311,20 @@ fn channels_of_a_namespace_are_its_own() {
     }
 }
 
+#[test]
+fn scripts_are_checked_as_on_a_single_server() {
+    for node in &cluster().nodes {
+        let mut client = login(node, "alice");
+        let flagged = ["EVAL", "#!lua flags=no-cluster\nreturn 1", "1", "k"];
+        assert_eq!(client.call(&flagged).int(), 1);
+        let refused = client.call(&["EVAL", "return 1", "-1", "k"]);
+        assert!(refused.expect_error().contains("negative"));
+        let sha = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
+        let missing = client.call(&["EVALSHA", sha, "1", "k"]);
+        assert!(missing.expect_error().starts_with("NOSCRIPT"));
+    }
+}
+
 /// The script runs where the keys are; who ends it need not know where that is.
 #[test]
 fn a_slow_script_is_ended_through_any_node() {

@@ -92,8 +92,11 @@ pub(in crate::command) fn execute(
     script: &Script<'_>,
     run: impl FnOnce(&mut (dyn Host + '_)) -> Result<Finished, ScriptError>,
 ) -> Outcome {
-    let (finished, protocol) =
-        nested::enclose(cx, Caller::Script, |cx| run_enclosed(cx, argv, script, run))?;
+    // A script has its own fieldsets, because a forwarded script shares its connection with other clients.
+    let fieldsets = std::mem::take(&mut cx.session.fieldsets);
+    let outcome = nested::enclose(cx, Caller::Script, |cx| run_enclosed(cx, argv, script, run));
+    cx.session.change_fieldsets(|own| *own = fieldsets);
+    let (finished, protocol) = outcome?;
     if cx.again.is_none() {
         reply(cx, finished, protocol);
     }
@@ -225,7 +228,9 @@ fn prepare(
     if flags.has(ScriptFlags::COMPATIBLE) {
         return Ok(());
     }
-    if flags.has(ScriptFlags::NO_CLUSTER) && cx.shows_cluster() {
+    // All keys of a namespace are in one slot.
+    let has_slots = || cx.shows_cluster() && cx.session.namespace().is_none();
+    if flags.has(ScriptFlags::NO_CLUSTER) && has_slots() {
         return Err(CommandError::new(
             "ERR Can not run script on cluster, 'no-cluster' flag is set.",
         ));

@@ -18,6 +18,7 @@ use bytes::Bytes;
 use eagle_cluster::proxy::{Dialect, ForwardedRequest, NamedScript, as_script, encode};
 use eagle_cluster::route::{Route, TRY_AGAIN};
 use eagle_cluster::{Namespace, Topology};
+use eagle_core::text::integer::parse_i64;
 use std::convert::identity;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -156,8 +157,13 @@ pub(super) fn encode_for_owner(
 
 /// Caches the script of an EVAL that runs elsewhere, so that EVALSHA finds it whichever node has its keys.
 pub(super) fn keep_script(thread: &Thread, request: &Request<'_>) {
+    // EVAL checks the number of keys before it caches the script.
+    let is_valid = || {
+        let counts = 0..=request.argv.len() as i64 - 3;
+        parse_i64(request.argv[2]).is_some_and(|count| counts.contains(&count))
+    };
     // A slow script may be using this thread's engine.
-    if request.is(Traits::SCRIPT_BY_BODY) && !thread.stuck.load(Ordering::Acquire) {
+    if request.is(Traits::SCRIPT_BY_BODY) && is_valid() && !thread.stuck.load(Ordering::Acquire) {
         // The node that runs the script reports its errors.
         let _ = thread.engines.script(&thread.node.scripts, request.argv[1]);
     }
