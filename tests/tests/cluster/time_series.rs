@@ -333,3 +333,28 @@ fn a_read_waits_through_any_node() {
         }
     }
 }
+
+#[test]
+fn a_read_follows_a_series_that_leaves_by_migrate() {
+    let pair = Pair::of([Launch::eagledb(), Launch::eagledb()]);
+    let (mut source, nodes) = (pair.client(0), &pair.0.nodes);
+    must_run(&mut source, "TS.ADD {b}t 1 1");
+    let mut reader = begin(&nodes[0], "TS.READ {b}t 0 BLOCK 0 2");
+    wait_until("the read blocks", PATIENCE, || {
+        source.info("blocked_clients") == "1"
+    });
+    let ids = [0, 1].map(|node| pair.at(node, "CLUSTER MYID").text());
+    for (node, line) in [
+        (1, format!("CLUSTER SETSLOT {SLOT} IMPORTING {}", ids[0])),
+        (0, format!("CLUSTER SETSLOT {SLOT} MIGRATING {}", ids[1])),
+        (
+            0,
+            format!("MIGRATE 127.0.0.1 {} {{b}}t 0 60000", nodes[1].port()),
+        ),
+        (1, format!("CLUSTER SETSLOT {SLOT} NODE {}", ids[1])),
+    ] {
+        pair.at(node, &line).assert_ok();
+    }
+    let reply = reader.receive().unwrap().expect_error();
+    assert!(reply.starts_with("MOVED"), "{reply}");
+}

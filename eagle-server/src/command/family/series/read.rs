@@ -9,7 +9,7 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::session::Awaited;
 use eagle_base::clock::steady_ms;
-use eagle_core::store::Kind;
+use eagle_core::store::{Kind, key_slot};
 use eagle_series::Series;
 use eagle_series::cursor::Cursor;
 use std::sync::Arc;
@@ -73,7 +73,8 @@ impl Wait {
     fn serve(&self, cx: &mut Context<'_>, key: &[u8]) -> Result<Served, CommandError> {
         let pieces = cx.view.series(cx.db(), key)?;
         let series = pieces.as_ref().map(Series::new);
-        let is_gone = self.has_existed.swap(series.is_some(), Relaxed) && series.is_none();
+        let was_there = self.has_existed.swap(series.is_some(), Relaxed);
+        let is_gone = was_there && series.is_none() && !is_migrating(cx, key);
         if self.cursor.block_ms.is_some() && !is_gone && !self.partial.is_due() {
             let count = series
                 .as_ref()
@@ -86,4 +87,10 @@ impl Wait {
         self.cursor.reply(cx.out, series.as_ref());
         Ok(Served::Done)
     }
+}
+
+/// Whether a missing key may have left by MIGRATE. Its client then waits for the slot's new owner, as in XREAD.
+fn is_migrating(cx: &Context<'_>, key: &[u8]) -> bool {
+    let topology = cx.node.cluster.as_ref().map(|cluster| cluster.topology());
+    topology.is_some_and(|topology| topology.migrating_to(key_slot(key)).is_some())
 }
