@@ -159,7 +159,10 @@ fn insert(stack: &mut Stack<'_>) -> Result<Option<usize>> {
 
 /// Lua's own check overflows for a wide range.
 fn unpack(stack: &mut Stack<'_>) -> Result<Option<usize>> {
-    if stack.arguments() > 1 && stack.is_table(1) {
+    // The library reports a limit that is no number.
+    let is_valid =
+        |index| index > stack.arguments() || stack.is_nil(index) || int(stack, index).is_some();
+    if stack.arguments() > 1 && stack.is_table(1) && is_valid(2) && is_valid(3) {
         let first = int(stack, 2).unwrap_or(1);
         let last = int(stack, 3).unwrap_or_else(|| stack.length(1) as i64);
         if last - first + 1 + stack.arguments() as i64 > PLACES {

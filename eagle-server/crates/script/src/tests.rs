@@ -284,6 +284,7 @@ fn deep_and_wide_data_ends_in_a_result_or_an_error() {
             ":7998",
         ),
         ("unpack({}, -2^31, 2^31 - 1)", "too many results to unpack"),
+        ("unpack({}, -2^31, false)", "bad argument #3"),
         (
             "local function f() coroutine.wrap(f)() end f()",
             "C stack overflow",
