@@ -14,11 +14,10 @@ const KEYS_AT_ONCE: usize = 64;
 /// The facts about the data, by names such as `0 mykey expiry`: database, key, and kind of fact.
 pub type Contents = BTreeMap<String, Reply>;
 
-/// Reads all keys and functions. Each key that is no array also has a fact `digest`, from DEBUG DIGEST-VALUE.
+/// Reads all keys and functions. Most keys also have a fact `digest`, from DEBUG DIGEST-VALUE.
 pub fn read(server: &Server) -> Contents {
     let mut client = server.client();
     // Refused outside a cluster, where replicas serve reads without it.
-    // A server outside a cluster refuses this.
     let _ = client.call(&["READONLY"]);
     let mut contents = Contents::new();
     let keyspace = client.call(&["INFO", "keyspace"]).text();
@@ -100,7 +99,11 @@ fn facts(
         add(kind, Reply::Array(vec![value, digest]));
         return facts;
     }
-    add("digest", digest);
+    // The digest includes the sign of a zero, which depends on the encoding.
+    let is_zero = |pair: &[Reply]| matches!(pair[1].bytes(), Some(b"0" | b"-0"));
+    if kind != "zset" || !value.items().chunks(2).any(is_zero) {
+        add("digest", digest);
+    }
     match kind {
         "hash" => {
             let hash = sorted(pairs(&value));

@@ -21,3 +21,21 @@ pub fn peak(server: &Server, work: impl FnOnce()) -> usize {
     let kib = line.and_then(|line| line.split_whitespace().nth(1));
     kib.map_or(0, |kib| 1024 * kib.parse::<usize>().expect("a number"))
 }
+
+/// The resident bytes of the server's program file. The kernel can drop these pages at any time, and a debug build has many of them.
+pub fn program(server: &Server) -> usize {
+    let process = format!("/proc/{}", server.pid().as_raw_pid());
+    let path = fs::read_link(format!("{process}/exe")).expect("it runs");
+    let maps = fs::read_to_string(format!("{process}/smaps")).expect("it runs");
+    let (mut is_program, mut kib) = (false, 0);
+    for line in maps.lines() {
+        match Vec::from_iter(line.split_whitespace())[..] {
+            ["Rss:", count, _] if is_program => kib += count.parse::<usize>().expect("a number"),
+            [range, rights, ..] if !range.ends_with(':') => {
+                is_program = !rights.contains('w') && line.ends_with(&*path.to_string_lossy());
+            }
+            _ => {}
+        }
+    }
+    1024 * kib
+}

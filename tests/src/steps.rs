@@ -23,7 +23,7 @@ impl Counted {
     pub fn start() -> Counted {
         let pipes = TempDir::new().expect("the temporary directory is writable");
         let server = Launch::eagledb()
-            .under(&["valgrind", "--tool=none", &prefix(&pipes)])
+            .under(&["valgrind", "--tool=none", "--vgdb-poll=1", &prefix(&pipes)])
             // Valgrind cannot reserve as many addresses as a pool of the disk's size needs.
             .option("pool-path", "")
             .option("pool-size", "3gb")
@@ -38,8 +38,8 @@ impl Counted {
     /// The number of steps since the start.
     pub fn steps(&self) -> u64 {
         const TIMEOUT: Duration = Duration::from_secs(60);
-        // Interrupt the server at once if it is waiting for requests.
-        let line = [&prefix(&self.pipes), "--max-invoke-ms=1", "v.info", "stats"];
+        // Wait for the server's next tick. Otherwise vgdb interrupts a system call by ptrace, which may disturb the server.
+        let line = [&prefix(&self.pipes), "--max-invoke-ms=0", "v.info", "stats"];
         let told = tool::run("vgdb", &line, "", TIMEOUT).success();
         let counts = told.split_once(" event checks").expect("valgrind counts").0;
         let count = counts.split(' ').next_back().expect("a word");

@@ -4,7 +4,7 @@
 //! importing and of another node, and with a mixture of these. A node that forwards gets commands with keys of
 //! another node; commands that it would run itself are left out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
@@ -45,7 +45,17 @@ pub fn redirected(steps: Vec<Step>, seed: u64) -> Vec<Step> {
     let mut rng = SmallRng::seed_from_u64(seed);
     let mut placed = Vec::new();
     let mut finds_expired = false;
+    let mut in_transaction = BTreeSet::new();
     for mut step in steps {
+        if step.is("multi") {
+            in_transaction.insert(step.connection);
+        } else if step.is("exec") || step.is("discard") {
+            in_transaction.remove(&step.connection);
+        }
+        // The EXEC of Redis 7.0 takes a shard channel for a missing key, and redirects it while its slot is migrating.
+        if step.is("spublish") && in_transaction.contains(&step.connection) {
+            continue;
+        }
         // A command that must find an expired key needs a key on this node; otherwise it would be redirected.
         let tag = match step.expires || finds_expired {
             true => OWN,

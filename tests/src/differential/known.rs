@@ -4,12 +4,14 @@
 //! the example makes the rule fire, and fails without the rule.
 
 use super::Reference::{self, Redis70, Redis80, Redis88, Valkey91};
-use super::payloads::is_dump;
+use super::conditions::{
+    broadcasts_forbidden_key, differs_in_invalid_scores, distances, has_unsound_stream,
+    is_ahead_of_version, is_out_of_range,
+};
 use super::reference::is_odd_number;
-use super::rule::{Case, Effect, Known, Part};
+use super::rule::{Effect, Known, Part};
 use super::script::embedded;
-use super::{Compare, is_unsound, same};
-use crate::Reply;
+use super::{Compare, same};
 
 const ALL: &[Reference] = &[Redis70, Redis80, Redis88, Valkey91];
 const LATER: &[Reference] = &[Redis80, Redis88, Valkey91];
@@ -39,6 +41,7 @@ const GEO_SEARCHES: &[&str] = &["geosearch* count *", "georadius* count *"];
 
 const BAD_PAYLOAD: &str = "-ERR Bad data format";
 const NO_CLUSTER: &str = "-ERR This instance has cluster support disabled";
+const NO_DIGEST: &str = "-ERR must be exactly 16 hexadecimal characters";
 const NO_KEYS: &str = "-ERR The command has no key arguments";
 const NO_KEY_ACCESS: &[&str] = &[
     "-NOPERM No permissions to access a key",
@@ -194,6 +197,25 @@ pub(super) const KNOWN: &[Known] = &[
         ..REPLY
     },
     Known {
+        name: "CLUSTER REPLICATE also takes NO ONE, so a transaction queues it with more arguments",
+        references: &[Redis70, Redis80, Redis88],
+        requests: &["cluster replicate * *"],
+        ours: &["+QUEUED"],
+        theirs: &["-ERR wrong number of arguments for 'cluster|replicate' command"],
+        example: "MULTI ; CLUSTER REPLICATE a b",
+        ..STATE
+    },
+    Known {
+        name: "COMMAND GETKEYS finds a PFMERGE without sources invalid, as in 7.0",
+        references: &[Redis88],
+        requests: &["command getkeys* pfmerge *"],
+        ours: &["-ERR Invalid arguments specified for command"],
+        theirs: &["[*]"],
+        condition: |case| case.theirs.items().len() == 1,
+        example: "COMMAND GETKEYS PFMERGE k",
+        ..REPLY
+    },
+    Known {
         name: "scripts cannot call CLUSTER SYNCSLOTS",
         references: &[Valkey91],
         requests: &["cluster syncslots *"],
@@ -291,6 +313,36 @@ pub(super) const KNOWN: &[Known] = &[
         ours: &["-ERR * cannot contain spaces, newlines or special characters."],
         theirs: &["+OK", "[\"server\", *]", "{\"server\": *}"],
         example: "CLIENT SETNAME 'a\0 b'",
+        ..STATE
+    },
+    Known {
+        name: "SET takes only one condition",
+        references: &[Redis88],
+        requests: &["set * if* * if* *", "set * if* * nx*", "set * if* * xx*"],
+        ours: &[SYNTAX],
+        theirs: &[
+            "+OK",
+            "nil",
+            "\"*\"",
+            WRONG_TYPE,
+            NO_DIGEST,
+            "-ERR invalid expire time *",
+            "-ERR value is not *",
+        ],
+        example: "SET k v IFNE a IFNE b",
+        ..STATE
+    },
+    Known {
+        name: "SET with GET and an invalid digest gets one reply, without the old value before it",
+        references: &[Redis88],
+        requests: &[
+            "set * ifd* * get*",
+            "set * get ifd* *",
+            "set * get * ifd* *",
+        ],
+        ours: &[NO_DIGEST],
+        theirs: &["\"*\""],
+        example: "SET k v ; SET k w IFDNE 1 GET",
         ..STATE
     },
     Known {
@@ -545,6 +597,16 @@ pub(super) const KNOWN: &[Known] = &[
         ..REPLY
     },
     Known {
+        name: "SORT takes an empty weight, as in 7.0",
+        references: &[Redis88],
+        requests: &["sort *", "sort_ro *"],
+        ours: &["[*]", ":*"],
+        theirs: &["-ERR One or more scores can't be converted into double"],
+        effect: Effect::StateSeldom,
+        example: "RPUSH k 1 ; SORT k GET none STORE k ; SORT k",
+        ..REPLY
+    },
+    Known {
         name: "SORT is not misled by the errno of an earlier command",
         references: &[Redis70],
         requests: &["sort *", "sort_ro *"],
@@ -703,79 +765,3 @@ pub(super) const KNOWN: &[Known] = &[
         ..REPLY
     },
 ];
-
-/// Whether a client of the user `u3` has asked for BCAST, and each of the reference's invalidations has a key that `u3` may not read.
-fn broadcasts_forbidden_key(case: &mut Case<'_>) -> bool {
-    let before = case.before;
-    let senders = |word: &'static [u8]| {
-        let has_word =
-            move |args: &[Vec<u8>]| args.iter().any(|arg| arg.eq_ignore_ascii_case(word));
-        before
-            .iter()
-            .filter(move |step| has_word(&step.args))
-            .map(|step| step.connection)
-    };
-    let mut is_forbidden = |key: &[u8]| {
-        let request: [&[u8]; 5] = [b"ACL", b"DRYRUN", b"u3", b"GET", key];
-        case.reference.call(&request).bytes() != Some(b"OK")
-    };
-    senders(b"bcast").any(|tracking| senders(b"u3").any(|limited| limited == tracking))
-        && case
-            .theirs
-            .items()
-            .iter()
-            .all(|told| match told.items().last() {
-                Some(Reply::Array(keys)) => {
-                    keys.iter().filter_map(Reply::bytes).any(&mut is_forbidden)
-                }
-                _ => false,
-            })
-}
-
-/// Whether this is a payload of RDB version 10 with a type that came after it.
-fn is_ahead_of_version(word: &[u8]) -> bool {
-    matches!(word, [20..=25, .., 10, 0, _, _, _, _, _, _, _, _])
-}
-
-/// Whether the request has a payload that the reference restores to an inconsistent stream.
-fn has_unsound_stream(case: &mut Case<'_>) -> bool {
-    let mut ask = |words: &[&[u8]]| case.reference.call(words);
-    // The server may have been set to refuse writes.
-    for limit in [b"maxmemory".as_slice(), b"min-replicas-to-write"] {
-        ask(&[b"CONFIG", b"SET", limit, b"0"]).assert_no_error();
-    }
-    let mut words = case.request.args.iter();
-    words.any(|word| is_dump(word) && is_unsound(word, &mut ask))
-}
-
-/// Whether a word is a number at which `strtod` or `strtol` sets `errno` to `ERANGE`.
-fn is_out_of_range(word: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(word);
-    let text = text.trim_start_matches('(');
-    let is_lost = text.parse::<f64>().is_ok_and(|number| !number.is_normal());
-    let is_long = text.len() >= 19 && text.parse::<i128>().is_ok();
-    is_lost && text.contains('e') || is_long
-}
-
-/// The distances in the reply to a geo search with WITHDIST, which stand behind the members.
-fn distances(reply: &Reply) -> Vec<&[u8]> {
-    let rows = reply.items().iter().filter_map(|row| match row {
-        Reply::Array(fields) => fields.get(1)?.bytes(),
-        _ => None,
-    });
-    rows.collect()
-}
-
-/// Whether two replies to ZSCAN differ only in scores that are no numbers at the reference. It keeps the text of a
-/// packed score, which only ZSCAN shows, and otherwise uses the result of `strtod`.
-fn differs_in_invalid_scores(case: &mut Case<'_>) -> bool {
-    let [ours, theirs] = [case.ours, case.theirs].map(|reply| reply.items()[1].items());
-    let is_number = |score: &Reply| score.text().parse::<f64>().is_ok();
-    let has_match = |pair: &[Reply]| {
-        let mut own = ours.chunks(2);
-        own.any(|own| {
-            own == pair || own[0] == pair[0] && pair.get(1).is_some_and(|score| !is_number(score))
-        })
-    };
-    ours.len() == theirs.len() && theirs.chunks(2).all(has_match)
-}

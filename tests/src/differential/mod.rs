@@ -34,6 +34,7 @@
 mod closing;
 mod cluster;
 mod compare;
+mod conditions;
 mod coverage;
 mod crossing;
 mod depth;

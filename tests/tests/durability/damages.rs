@@ -380,7 +380,8 @@ fn no_damage_of_a_running_or_killed_server_gives_a_bad_copy() {
             let mut client = server.client();
             wait_until(&case, LONG, || {
                 let fields = ["pool_damaged_bytes", "pool_harmless_damage_bytes"];
-                fields.iter().any(|field| number(&mut client, field) > 0)
+                // Other sections of INFO read keys, which are not protected until the damage is found.
+                (fields.iter()).any(|field| client.info_number("pool", field) > Some(0))
             });
             true
         };

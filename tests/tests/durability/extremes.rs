@@ -153,8 +153,9 @@ impl Subject {
             return Some(format!("no reply ({error})"));
         }
         let seconds = self.seconds() - before;
-        (peak > RESIDENT_BYTES_MAX || seconds > SECONDS_MAX)
-            .then(|| format!("{} MiB, {seconds:.1} s", peak >> 20))
+        let is_large =
+            peak > RESIDENT_BYTES_MAX && peak - memory::program(&self.server) > RESIDENT_BYTES_MAX;
+        (is_large || seconds > SECONDS_MAX).then(|| format!("{} MiB, {seconds:.1} s", peak >> 20))
     }
 }
 
