@@ -112,6 +112,48 @@ fn new_types_are_refused_by_name_and_wrong_templates_as_damage() {
 }
 
 #[test]
+fn the_refusal_of_a_new_type_names_the_key_and_a_remedy() {
+    let cases: [(&str, &[u8], &str, &str); 6] = [
+        (
+            "REDIS0017",
+            b"\x21\x02k\n\x01\0",
+            "key 'k\\n' of database 3",
+            "as a string",
+        ),
+        (
+            "REDIS0017",
+            b"\x22\x01k\0",
+            "key 'k' of database 3",
+            "expiry times",
+        ),
+        (
+            "REDIS0017",
+            b"\x24\x01k\0",
+            "key 'k' of database 3",
+            "delete",
+        ),
+        (
+            "VALKEY081",
+            b"\x17\x01k\0",
+            "key 'k' of database 3",
+            "delete",
+        ),
+        ("REDIS0017", b"\xf1\0\x01k\x01v", "BLESS", "BLESS CLEAR"),
+        // The name of the key is longer than the file.
+        (
+            "REDIS0017",
+            b"\x21\x3fk",
+            "compressed bitmaps",
+            "as a string",
+        ),
+    ];
+    for (head, record, place, remedy) in cases {
+        let said = refusal(&dump(head, &[b"\xfe\x03", record]));
+        assert!(said.contains(place) && said.contains(remedy), "{said}");
+    }
+}
+
+#[test]
 fn restore_sends_ordinary_hashes_to_any_server() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("dump.rdb");

@@ -109,16 +109,36 @@ pub(super) fn version_of(kind: u8) -> u16 {
     }
 }
 
+/// The opcode of Redis 8.12 that marks the next key as protected from eviction.
+pub(super) const BLESSED: u8 = 241;
+
 /// The data that a type byte or opcode stands for in this version, if a later server has them and EagleDB has not.
 pub fn unsupported_data(byte: u8, version: u16) -> Option<&'static str> {
+    unsupported_with_remedy(byte, version).map(|(data, _)| data)
+}
+
+/// Like [`unsupported_data`], and what the operator can do about these data at the old server.
+pub(super) fn unsupported_with_remedy(
+    byte: u8,
+    version: u16,
+) -> Option<(&'static str, &'static str)> {
     Some(match (version, byte) {
-        (VERSION_VALKEY.., 23) => "path hashes",
-        (VERSION_VALKEY.., 242) => "commands amid a snapshot",
+        (VERSION_VALKEY.., 23) => (
+            "path hashes",
+            "copy their fields into plain hashes, and delete them",
+        ),
+        (VERSION_VALKEY.., 242) => ("commands amid a snapshot", "write a snapshot with SAVE"),
         (VERSION_VALKEY.., _) => return None,
-        (15, 33) | (16.., 36) => "GCRA rate limiters",
-        (16.., 33) => "compressed bitmaps",
-        (16.., 34 | 35) => "sets with expiring members",
-        (16.., 241) => "keys that BLESS protects from eviction",
+        (15, 33) | (16.., 36) => ("GCRA rate limiters", "delete them"),
+        (16.., 33) => ("compressed bitmaps", "store each as a string, or delete it"),
+        (16.., 34 | 35) => (
+            "sets with expiring members",
+            "write each such set again without expiry times, or delete it",
+        ),
+        (16.., BLESSED) => (
+            "keys that BLESS protects from eviction",
+            "list them with BLESS SCAN, and remove the marks with BLESS CLEAR",
+        ),
         _ => return None,
     })
 }

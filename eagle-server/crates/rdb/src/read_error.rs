@@ -48,6 +48,9 @@ pub struct FileAuthor {
     name: Option<String>,
     /// The file's RDB version.
     pub(super) version: u16,
+    /// The database and the name of a key that this server has written in a form that EagleDB lacks. It is kept here because the fields of
+    /// [`ReadError::Unknown`] are part of the released interface.
+    pub(super) refused_key: Option<(u64, Vec<u8>)>,
 }
 
 impl FileAuthor {
@@ -134,17 +137,32 @@ impl fmt::Display for ReadError {
                     "Internal error in RDB reading offset {at}: {error}. The snapshot is damaged or incomplete"
                 )
             }
-            ReadError::Unknown { at, opcode, writer } => match unsupported_data(self) {
-                Some(data) => write!(
-                    f,
-                    "The RDB file contains {data}{writer}, and EagleDB does not have them"
-                ),
-                None => write!(
-                    f,
-                    "Internal error in RDB reading offset {at}: unknown record {opcode}{writer}. The snapshot is damaged, \
+            ReadError::Unknown { at, opcode, writer } => {
+                match format::unsupported_with_remedy(*opcode, writer.version) {
+                    Some((data, remedy)) => {
+                        write!(
+                            f,
+                            "The RDB file contains {data}{writer}, and EagleDB does not have them"
+                        )?;
+                        if let Some((db, key)) = &writer.refused_key {
+                            write!(
+                                f,
+                                ". The first is the key '{}' of database {db}",
+                                key.escape_ascii()
+                            )?;
+                        }
+                        write!(
+                            f,
+                            ". At the old server, {remedy}; then try again with a new snapshot"
+                        )
+                    }
+                    None => write!(
+                        f,
+                        "Internal error in RDB reading offset {at}: unknown record {opcode}{writer}. The snapshot is damaged, \
                      or of a later version"
-                ),
-            },
+                    ),
+                }
+            }
             ReadError::Module { name, key } => {
                 let known_as = module::explained(name);
                 write!(

@@ -313,7 +313,8 @@ impl<R: Read> Reader<R> {
                     self.check_end()?;
                     return Ok(Next::End);
                 }
-                Ok(Parsed::Unknown(opcode)) => {
+                Ok(Parsed::Unknown(opcode, key)) => {
+                    self.writer.refused_key = key.map(|key| (db, key.into_owned()));
                     return Err(ReadError::Unknown {
                         at,
                         opcode,
@@ -434,7 +435,8 @@ enum Parsed<'a> {
     /// A record that can be ignored.
     Hint,
     End,
-    Unknown(u8),
+    /// The opcode or type byte, and the key if the record is known to have one.
+    Unknown(u8, Option<Cow<'a, [u8]>>),
     /// The ID of the module's type, and the key.
     Module(u64, Option<Cow<'a, [u8]>>),
     Function(&'static str),
@@ -523,13 +525,16 @@ fn parse<'a>(
                 *cursor = behind_opcode;
                 return Ok(Parsed::End);
             }
-            // Release candidates of Redis 7.4 used this type byte for another form.
-            HASH_TIMED_VALKEY if !is_of_valkey => return Ok(Parsed::Unknown(opcode)),
-            // Valkey gives these type bytes meanings of its own. In version 80 only EagleDB writes them, with those of Redis.
-            23.. if version > VERSION_VALKEY.into() => return Ok(Parsed::Unknown(opcode)),
             _ if format::unsupported_data(opcode, version as u16).is_some() => {
-                return Ok(Parsed::Unknown(opcode));
+                return match parse_key_name(cursor) {
+                    Err(DecodeError::Incomplete) => Err(DecodeError::Incomplete),
+                    name => Ok(Parsed::Unknown(opcode, name.ok())),
+                };
             }
+            // Release candidates of Redis 7.4 used this type byte for another form.
+            HASH_TIMED_VALKEY if !is_of_valkey => return Ok(Parsed::Unknown(opcode, None)),
+            // Valkey gives these type bytes meanings of its own. In version 80 only EagleDB writes them, with those of Redis.
+            23.. if version > VERSION_VALKEY.into() => return Ok(Parsed::Unknown(opcode, None)),
             template::OPCODE => {
                 *cursor = behind_opcode;
                 return Template::read(cursor).map(Parsed::Template);
@@ -550,6 +555,23 @@ fn parse<'a>(
                 *cursor = behind_opcode;
                 return parse_key(cursor, kind, *db, expires_at_ms, last_use, mode);
             }
+        }
+    }
+}
+
+/// Reads only the name of the key whose record comes next. In all types, the name follows the type byte.
+#[cold]
+fn parse_key_name<'a>(cursor: &mut Cursor<'a>) -> Result<Cow<'a, [u8]>, DecodeError> {
+    loop {
+        match cursor.byte()? {
+            format::BLESSED => {}
+            EXPIRES_MS => _ = cursor.take(8)?,
+            EXPIRES_S => _ = cursor.take(4)?,
+            IDLE => _ = length::read_plain(cursor)?,
+            FREQUENCY => _ = cursor.byte()?,
+            module::KEY_META => module::skip_key_meta(cursor)?,
+            ..format::BLESSED => return string::read(cursor),
+            _ => return Err(DecodeError::Corrupt("a record without a key")),
         }
     }
 }
@@ -629,7 +651,7 @@ fn parse_key<'a>(
             }))
         }
         Err(DecodeError::EmptyCollection) => Ok(Parsed::Record(AnyRecord::Empty { db, key })),
-        Err(DecodeError::UnsupportedType(kind)) => Ok(Parsed::Unknown(kind)),
+        Err(DecodeError::UnsupportedType(kind)) => Ok(Parsed::Unknown(kind, None)),
         Err(error) => Err(error),
     }
 }
