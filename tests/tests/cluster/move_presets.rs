@@ -5,7 +5,7 @@ use eagledb_tests::admin::Running;
 use eagledb_tests::preset::Preset;
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::sketches::{must, must_run};
-use eagledb_tests::{Client, Cluster, KEYS_OF_ALL, Launch, Server, wait_until};
+use eagledb_tests::{Client, Cluster, KEYS_OF_ALL, Launch, Peer, Server, wait_until};
 use rustix::process::Signal;
 
 fn signed_in(node: &Server) -> Client {
@@ -192,4 +192,30 @@ fn foreign_nodes_are_admitted_only_by_a_user_who_may_change_settings() {
     let protected = launch.cluster_node(15_000).start();
     assert!(admit(&mut signed_in(&protected)).contains("protected-mode"));
     assert!(!has_in_info(&node, "admits_foreign") && !has_in_info(&protected, "admits_foreign"));
+}
+
+/// A new node has its data before it knows the whole cluster, and answers CLUSTERDOWN until then.
+#[test]
+fn all_keys_are_compared_although_the_new_nodes_have_just_joined() {
+    let Some(redis) = Peer::Redis88.launch() else {
+        return;
+    };
+    let old = Cluster::create(vec![at_once(redis); 3]);
+    let mut client = old.client();
+    for number in 0..300 {
+        let reply = client.call(&["SET", &format!("k{number}"), "v"]);
+        reply.unwrap().assert_ok();
+    }
+    for node in &old.nodes {
+        must_run(&mut node.client(), "CONFIG SET requirepass word");
+    }
+    let new = [(); 3].map(|()| start_new(Preset::Durable));
+    let said = start(&move_line(&old.nodes[0], &new, "--yes"))
+        .finish()
+        .success();
+    let counts = said.lines().filter_map(|line| {
+        let (count, _) = line.strip_prefix("Compared ")?.split_once(' ')?;
+        count.parse::<u64>().ok()
+    });
+    assert_eq!(counts.sum::<u64>(), 300, "{said}");
 }

@@ -437,3 +437,13 @@ fn the_arguments_and_the_version_of_a_module_are_checked_first() {
         );
     }
 }
+
+#[test]
+fn a_refused_read_is_reported_with_the_server_and_its_error() {
+    let (old, new) = (old_server().start(), preset::eagledb().start());
+    must(&mut old.client(), "RPUSH list a").assert_no_error();
+    must(&mut old.client(), "ACL SETUSER default -lrange").assert_ok();
+    let said = run(&old, &new, &["--yes"]).success();
+    let words = format!("\"list\": {} refused a read: NOPERM", old.address());
+    assert!(said.contains(&words), "{said}");
+}

@@ -36,6 +36,8 @@ pub struct Findings {
     /// The keys that kept changing, and those that a server did not show.
     pub busy: SomeKeys,
     pub refused: SomeKeys,
+    /// Which server has refused the first of those keys, and with which error.
+    pub refusal: String,
     /// The keys in which no difference was found, but which could be compared only in part, because the servers are different products,
     /// such as Redis and EagleDB.
     pub partial: SomeKeys,
@@ -211,13 +213,19 @@ impl Comparison<'_, '_, '_> {
     }
 
     fn is_suspect(&self, old: &Summary, new: &Summary) -> bool {
-        old.has_failed || new.has_failed || old.difference(new, &self.terms).is_some()
+        old.has_failed() || new.has_failed() || old.difference(new, &self.terms).is_some()
     }
 
     /// Counts a key in which no difference was found: as equal if both servers could read it, and otherwise as refused.
     fn count(&mut self, key: &[u8], old: &Summary, new: &Summary) {
-        if [old, new].iter().any(|it| it.is_refused || it.has_failed) {
-            return self.found.refused.add(key);
+        for (side, summary) in [(&self.old, old), (&self.new, new)] {
+            if let Some(error) = &summary.error {
+                if self.found.refused.count == 0 {
+                    let server = &side.all[side.owner(key)].peer.address;
+                    self.found.refusal = format!("{server} refused a read: {error}");
+                }
+                return self.found.refused.add(key);
+            }
         }
         self.found.equal += 1;
         if old.is_partial() {
@@ -249,7 +257,7 @@ impl Comparison<'_, '_, '_> {
         // may be forbidden, and it misses some changes, such as changes to consumer groups.
         let is_stable = self.is_suspect(&old, &new) && !self.is_deferred(&key) && {
             let again = self.old.summaries(keys, &self.terms)?.remove(0);
-            old.difference(&again, &self.terms).is_none() && old.has_failed == again.has_failed
+            old.difference(&again, &self.terms).is_none() && old.has_failed() == again.has_failed()
         };
         let outcome = self.watchers[owner].with(|client| {
             client.request(&["MULTI"])?;

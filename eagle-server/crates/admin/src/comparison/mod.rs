@@ -199,7 +199,7 @@ fn demand_no_difference(
 fn warn_of_unread(found: &Findings) {
     for (keys, reason) in [
         (&found.busy, "clients kept writing"),
-        (&found.refused, "a server refused a read"),
+        (&found.refused, found.refusal.trim_end_matches('.')),
     ] {
         if keys.count > 0 {
             warn(&format!(

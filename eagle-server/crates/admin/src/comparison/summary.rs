@@ -4,11 +4,12 @@
 use super::content::{Content, Part};
 use super::digest::Digest;
 use super::terms::{EXPIRY_MARGIN_MS, Method, Terms};
-use crate::outcome::Failure;
+use crate::outcome::{Failure, fail};
 use crate::peer::{Peer, Request, number_of, request, text_of};
 use crate::waiting;
 use eagle_base::clock::unix_ms;
 use eagle_core::resp::Reply;
+use std::time::Duration;
 
 /// One pipeline reads one page from each of at most this many values.
 const PAGES_MAX: usize = 256;
@@ -16,14 +17,14 @@ const PAGES_MAX: usize = 256;
 const UNPAGED_COST: usize = 32;
 /// A value counts as large if reading it takes more than this many round trips. The comparison reads a large value as rarely as possible.
 const SMALL_ROUNDS_MAX: usize = 8;
+/// How long a server may say that it serves no reads at present.
+const OUTAGE_MAX: Duration = Duration::from_secs(60);
 
 /// The result of reading one key from one server.
 #[derive(Default)]
 pub(super) struct Summary {
-    /// True if the server has refused a request for this key, because the command is forbidden or unknown.
-    pub is_refused: bool,
-    /// True if a request for this key has failed with any other error, perhaps because the key changed while it was being read.
-    pub has_failed: bool,
+    /// The error with which the server has answered a request for this key.
+    pub error: Option<String>,
     /// The reply to TYPE; `None` if there was none.
     kind: Option<String>,
     expiry: Option<Expiry>,
@@ -90,7 +91,12 @@ impl Summary {
     }
 
     pub fn is_read(&self) -> bool {
-        !self.is_refused && !self.has_failed
+        self.error.is_none()
+    }
+
+    /// Returns true if a request has failed although its command is known and allowed. Perhaps the key changed while it was being read.
+    pub fn has_failed(&self) -> bool {
+        (self.error.as_ref()).is_some_and(|it| !it.starts_with("NOPERM") && !is_unknown_command(it))
     }
 
     pub fn is_partial(&self) -> bool {
@@ -102,10 +108,7 @@ impl Summary {
     }
 
     fn note_error(&mut self, error: &str) {
-        match error.starts_with("NOPERM") || is_unknown_command(error) {
-            true => self.is_refused = true,
-            false => self.has_failed = true,
-        }
+        self.error = Some(error.to_owned());
         self.content.parts.clear();
     }
 
@@ -124,6 +127,13 @@ impl Summary {
 
 fn is_unknown_command(error: &str) -> bool {
     error.starts_with("ERR unknown command")
+}
+
+/// Whether the error is about the server's present state, and not about the request. For example, a node that has just joined a cluster
+/// answers CLUSTERDOWN until it knows the owners of all slots.
+fn is_outage(error: &str) -> bool {
+    let code = error.split(' ').next();
+    matches!(code, Some("CLUSTERDOWN" | "LOADING" | "MASTERDOWN"))
 }
 
 /// Reads some keys of one database at one server.
@@ -156,7 +166,7 @@ impl<'r, 'a> Reader<'r, 'a> {
         })
     }
 
-    /// Runs a pipeline. The inner errors are refusals.
+    /// Runs a pipeline of reads, and repeats it until the server serves. The inner errors are refusals.
     pub fn ask(
         &mut self,
         requests: impl IntoIterator<Item = Request>,
@@ -165,9 +175,19 @@ impl<'r, 'a> Reader<'r, 'a> {
         let requests =
             (requests.into_iter()).flat_map(|one| asking.clone().into_iter().chain([one]));
         let all: Vec<Request> = self.preamble.iter().cloned().chain(requests).collect();
-        let replies = self.peer.try_call_all(self.db, &all)?.into_iter();
+        let what = format!("{} to serve reads", self.peer.address);
+        let replies = waiting::wait_for(&what, OUTAGE_MAX, || {
+            let replies = self.peer.try_call_all(self.db, &all);
+            let mut errors = replies.iter().flatten().filter_map(|it| it.as_ref().err());
+            match errors.find(|error| is_outage(error)).cloned() {
+                Some(error) => fail(error),
+                // A lost connection is not waited for.
+                None => Ok(replies),
+            }
+        })??;
         let extra = usize::from(self.is_importing);
         Ok(replies
+            .into_iter()
             .skip(self.preamble.len() + extra)
             .step_by(1 + extra)
             .collect())
