@@ -59,6 +59,7 @@ mod move_by_scan;
 mod move_cluster_by_scan;
 mod move_command;
 mod move_faults;
+mod move_users;
 mod moving;
 mod one_history;
 mod operations;

@@ -414,3 +414,16 @@ fn keys_that_info_does_not_show_are_moved() {
     running.finish().success();
     assert_eq!(digest(&new), digest(&old));
 }
+
+#[test]
+fn a_move_from_a_server_that_tells_no_role_suggests_the_scan() {
+    let (old, new) = (Launch::redis().start(), preset::eagledb().start());
+    let port = old.port();
+    let from = format!("127.0.0.1:{}", proxy(move |_| port, hide_databases));
+    let running = Running::start(&["move", "--check", "--from", &from, "--to", &new.address()]);
+    let said = running.finish().failure();
+    assert!(
+        said.contains("tells no role") && said.contains("--by-scan") && !said.contains("KeyDB"),
+        "{said}"
+    );
+}

@@ -443,3 +443,30 @@ fn move_needs_the_users_at_the_new_server_and_not_at_the_sentinel() {
     assert!(said.contains("the user shop is missing"), "{said}");
     check("--copy-users").success();
 }
+
+#[test]
+fn move_needs_the_users_at_the_replicas_of_a_new_shard_too() {
+    let old = start(Launch::redis());
+    let ports = [(); 2].map(|()| Port::claim());
+    let mut nodes = ports.each_ref().map(|port| {
+        let launch = Launch::eagledb().option("cluster-sentinel-name", "data");
+        start(launch.option("cluster-sentinel-port", &port.number().to_string()))
+    });
+    let [a, b] = nodes.each_ref().map(Server::address);
+    admin::run(&["cluster", "create", &a, &b, "--replicas", "1", "--yes"]).success();
+    nodes.sort_by_cached_key(|node| node.client().info("role"));
+    for server in [&old, &nodes[0]] {
+        call(server, "ACL SETUSER shop on >word ~* +@read").assert_ok();
+    }
+    let sentinel = watch(&old, "");
+    wait_watches(&sentinel, &old);
+    let run = |more: &str| {
+        let line = format!("move --yes --from {} --to {a} {more}", old.address());
+        admin::run(&Vec::from_iter(line.split_whitespace()))
+    };
+    let said = run("").failure();
+    let words = format!("the user shop is missing at {}", nodes[1].address());
+    assert!(said.contains(&words), "{said}");
+    run("--copy-users").success();
+    call(&nodes[1], "AUTH shop word").assert_ok();
+}

@@ -5,7 +5,7 @@ use crate::address::Address;
 use crate::layout::{Layout, slots_named};
 use crate::outcome::{Failure, fail};
 use crate::parallel::in_parallel;
-use crate::peer::{Peer, part};
+use crate::peer::{Info, Peer, part};
 use eagle_cluster::SlotSet;
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -48,14 +48,10 @@ impl Site {
             primary = info.primary();
             info = Peer::node(&primary, peer.access).section("replication")?;
         }
-        let replicas = info.numbered("slave").filter_map(|(_, line)| {
-            let port = part(line, "port").parse().ok().filter(|port| *port != 0)?;
-            Some(Address::new(part(line, "ip"), port))
-        });
         Ok(Site {
             shards: vec![Shard {
                 primary,
-                replicas: replicas.collect(),
+                replicas: replicas_in(&info).collect(),
                 slots: SlotSet::full(),
             }],
             others: Vec::new(),
@@ -104,6 +100,14 @@ impl Site {
         let lacking = in_parallel(self.nodes(), lacks_it).into_iter();
         lacking.flatten().collect()
     }
+}
+
+/// The addresses that the replicas of a server have announced, from its INFO.
+pub(crate) fn replicas_in(info: &Info) -> impl Iterator<Item = Address> {
+    info.numbered("slave").filter_map(|(_, line)| {
+        let port = part(line, "port").parse().ok().filter(|port| *port != 0)?;
+        Some(Address::new(part(line, "ip"), port))
+    })
 }
 
 /// The figures that the nodes show.

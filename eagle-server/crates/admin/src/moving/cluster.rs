@@ -117,6 +117,9 @@ fn check_clients(
         let replicas = layout.replicas_of(id).count() + joining.count();
         for member in &shard.newcomers {
             let mut new = Peer::node(&member.address, &options.access);
+            if will_copy {
+                users::check_copy(findings, &mut old, &mut new)?;
+            }
             rejections.extend(clients::rejections(&mut old, &mut new, will_copy)?);
             users::warn_of_further_logins(findings, &mut old, &mut new)?;
             rejections.extend(clients::lack_of_replicas(&mut new, replicas)?);

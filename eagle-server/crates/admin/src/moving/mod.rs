@@ -13,6 +13,8 @@ mod follow;
 mod handover;
 mod mixing;
 mod modules;
+mod replicas;
+mod roles;
 mod sentinels;
 mod service;
 mod single;

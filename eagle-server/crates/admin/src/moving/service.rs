@@ -13,6 +13,8 @@ use crate::peer::Peer;
 pub struct Service<'a> {
     /// The working replicas of the shard that hold data.
     pub replicas: Vec<Peer<'a>>,
+    /// The addresses of all its replicas, also of those that are failing.
+    pub addresses: Vec<Address>,
 }
 
 impl<'a> Service<'a> {
@@ -43,6 +45,9 @@ impl<'a> Service<'a> {
         let replicas = replicas.map(|replica| connect(&replica.address));
         let service = Service {
             replicas: replicas.collect::<Result<_, _>>()?,
+            addresses: (layout.replicas_of(primary.line.id))
+                .map(|it| it.address.clone())
+                .collect(),
         };
         // If the given node is the primary, keep using the given address. It may be a tunnel, so that the announced address is unreachable.
         let is_given = primary.line.id == layout.myself().line.id;

@@ -4,6 +4,7 @@ use super::checks::{self, Findings, Known, flags_of};
 use super::command::Move;
 use super::follow::{self, Changed};
 use super::handover;
+use super::replicas::Replicas;
 use super::sentinels::{self, Sentinel};
 use super::service::Service;
 use super::{clients, modules, users, versions};
@@ -22,6 +23,7 @@ struct Single<'a> {
     /// Where the new server finds the old one.
     old_at: Address,
     ends: Ends<'a>,
+    new_replicas: Replicas,
     sentinel: Option<Sentinel<'a>>,
     /// The old server's `run_id` when it was checked.
     run_id: String,
@@ -50,12 +52,17 @@ pub fn run<'a>(
 ) -> Result<(), Failure> {
     let old_at = options.follow.as_ref().unwrap_or(&old.address).clone();
     let sentinel_logins = options.sentinel_logins();
+    let new_replicas = match &ends {
+        Ends::Into(service) => Replicas::of_shard(service.addresses.clone()),
+        _ => Replicas::default(),
+    };
     let mut single = Single {
         options,
         old,
         new,
         old_at,
         ends,
+        new_replicas,
         sentinel: None,
         run_id: String::new(),
     };
@@ -156,7 +163,10 @@ impl Single<'_> {
             ));
         }
         findings.check_pair(&mut self.old, &mut self.new)?;
-        if !self.options.copy_users {
+        if self.options.copy_users {
+            users::check_copy(&mut findings, &mut self.old, &mut self.new)?;
+            (self.new_replicas).check_copy(&mut findings, &mut self.old, &mut self.new)?;
+        } else {
             users::warn_of_missing(&mut findings, &mut self.old, &mut self.new)?;
         }
         users::warn_of_further_logins(&mut findings, &mut self.old, &mut self.new)?;
@@ -169,7 +179,10 @@ impl Single<'_> {
         let mut findings = Findings::default();
         if let Some(sentinel) = &self.sentinel {
             let mut rejections = clients::rejections(&mut self.old, &mut self.new, will_copy)?;
-            if matches!(self.ends, Ends::Into(_)) {
+            if let Ends::Into(service) = &mut self.ends {
+                for replica in &mut service.replicas {
+                    rejections.extend(users::rejections(&mut self.old, replica, will_copy)?);
+                }
                 rejections.extend(sentinel.other_name_at(&mut self.new)?);
             }
             clients::judge(rejections, self.options, &mut findings);
@@ -189,6 +202,10 @@ impl Single<'_> {
             )),
             "master" => {}
             "slave" => findings.obstacle(format!("{address} is a replica; move its primary, {}", info.primary())),
+            "" => findings.obstacle(format!(
+                "{address} tells no role in INFO. It may be a proxy, which cannot hand over to a replica: name the primary \
+                 behind it, or use --by-scan"
+            )),
             role => findings.obstacle(format!(
                 "{address} has the role '{role}'. Replicating from KeyDB's active replicas is unsupported: make one \
                  of them the only primary first"
@@ -297,6 +314,7 @@ impl Single<'_> {
         let (old, new) = (self.old.address.clone(), self.new.address.clone());
         if self.options.copy_users {
             users::copy(&mut self.old, &mut self.new)?;
+            self.new_replicas.copy(&mut self.old, &mut self.new)?;
         }
         self.options.compare(&mut self.old, &mut self.new)?;
         let keys = counted(self.new.section("keyspace")?.keys(), "key");

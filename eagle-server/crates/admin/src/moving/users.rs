@@ -2,34 +2,61 @@
 //! compares what the rules allow, not their text.
 
 use super::checks::Findings;
+use super::roles;
 use crate::cluster::carried::{set_user, split_user};
 use crate::outcome::{Failure, fail, say, warn};
 use crate::peer::{Peer, items_of, part, request, strings_of, text_of};
 use eagle_base::config::texts::ROLE;
+use eagle_core::resp::Reply;
 use std::collections::BTreeMap;
 
 const DEFAULT_USER: &[u8] = b"default";
 
 /// The rules of a user, as ACL LIST shows them. A role counts as an enabled user without a password, and has the name `role NAME`.
-struct User(Vec<Vec<u8>>);
+pub struct User(Vec<Vec<u8>>);
 
-/// A command that clients have run on the old server, such as `client|setname`, with its ACL categories, such as `@read`.
-struct Used {
+/// The users and roles of a server, by name.
+pub type Users = BTreeMap<Vec<u8>, User>;
+
+/// A command, such as `client|setname`, with its ACL categories, such as `@read`.
+pub struct Command {
     name: String,
     categories: Vec<String>,
+}
+
+impl Command {
+    /// `row` describes the command in a reply to COMMAND.
+    pub fn of(name: &str, row: &Reply) -> Option<Command> {
+        const CATEGORIES_AT: usize = 6;
+        let categories = items_of(items_of(row).get(CATEGORIES_AT)?);
+        Some(Command {
+            name: name.to_owned(),
+            categories: categories.iter().map(text_of).collect(),
+        })
+    }
+
+    /// Whether the rules `+subject` and `-subject` apply to this command.
+    pub fn is_among(&self, subject: &[u8]) -> bool {
+        let container = self.name.split('|').next().unwrap_or_default();
+        let categories = self.categories.iter().map(String::as_str);
+        let mut names = categories.chain(["@all", container, &self.name]);
+        names.any(|name| name.as_bytes().eq_ignore_ascii_case(subject))
+    }
 }
 
 /// An ACL user of the old server that is missing on the new server, or that has fewer permissions there.
 struct Lack {
     name: Vec<u8>,
     user: User,
+    /// The new server has a user or role of this name.
+    is_present: bool,
     /// A text that describes the missing permission. It is `None` if the user is disabled anyway, so that no client notices the difference.
     effect: Option<String>,
 }
 
 impl User {
     /// Returns the user's root rules, which are the rules before the first selector.
-    fn root(&self) -> impl DoubleEndedIterator<Item = &[u8]> {
+    pub fn root(&self) -> impl DoubleEndedIterator<Item = &[u8]> {
         let end = self.0.iter().position(|word| word.starts_with(b"("));
         let root = &self.0[..end.unwrap_or(self.0.len())];
         root.iter().map(Vec::as_slice)
@@ -39,33 +66,41 @@ impl User {
         self.root().any(|word| word == rule)
     }
 
-    fn roles(&self) -> impl Iterator<Item = &[u8]> {
+    pub fn roles(&self) -> impl Iterator<Item = &[u8]> {
         let lists = self.0.iter().filter_map(|word| word.strip_prefix(b"role="));
         lists.flat_map(|list| list.split(|byte| *byte == b','))
     }
 
-    fn selectors(&self) -> usize {
-        self.0.iter().filter(|word| word.starts_with(b"(")).count()
+    /// Returns the rules of each selector, as if they were the root rules of an enabled user.
+    pub fn selectors(&self) -> Vec<User> {
+        let words = &self.0[self.root().count()..];
+        let selector = |words: &[Vec<u8>]| {
+            let mut rules = words.to_vec();
+            rules[0].remove(0);
+            // Rules of the user may follow the last selector.
+            let last = rules.iter().rposition(|word| word.ends_with(b")"));
+            rules[last.unwrap_or(0)].pop();
+            rules.insert(0, b"on".to_vec());
+            User(rules)
+        };
+        let lists = words.chunk_by(|_, next| !next.starts_with(b"("));
+        lists.map(selector).collect()
     }
 
     /// Returns true if the user's root rules allow `command`. The last rule that matches the command or one of its categories decides.
-    fn may_run(&self, command: &Used) -> bool {
-        let container = command.name.split('|').next().unwrap_or_default();
+    pub fn may_run(&self, command: &Command) -> bool {
         let decision = self.root().rev().find_map(|word| {
             let (sign, subject) = word
                 .split_first()
                 .filter(|(sign, _)| b"+-".contains(sign))?;
-            let categories = command.categories.iter().map(String::as_str);
-            let mut names = categories.chain(["@all", container, &command.name]);
-            (names.any(|name| name.as_bytes().eq_ignore_ascii_case(subject)))
-                .then_some(*sign == b'+')
+            command.is_among(subject).then_some(*sign == b'+')
         });
         decision.unwrap_or(false)
     }
 
     /// Describes the first permission that the user `self` has and the user `other` lacks, or returns `None`. Permissions for commands are
     /// compared only for the commands in `used`.
-    fn first_loss(&self, other: &User, used: &[Used]) -> Option<String> {
+    fn first_loss(&self, other: &User, used: &[Command]) -> Option<String> {
         let lacks = |marks: &[u8], all: &[u8]| {
             let is_marked = |word: &[u8]| word.first().is_some_and(|mark| marks.contains(mark));
             !other.has(all) && self.root().any(|word| is_marked(word) && !other.has(word))
@@ -82,7 +117,10 @@ impl User {
             (lacks(b"#", b"nopass"), "has other passwords"),
             (lacks(b"~%", b"~*"), "has other keys"),
             (limits_channels && lacks(b"&", b"&*"), "has other channels"),
-            (other.selectors() < self.selectors(), "has fewer selectors"),
+            (
+                other.selectors().len() < self.selectors().len(),
+                "has fewer selectors",
+            ),
             (
                 self.roles()
                     .any(|role| other.roles().all(|held| held != role)),
@@ -109,7 +147,7 @@ fn title(name: &[u8]) -> String {
 }
 
 /// Returns the ACL users of a server by name, or `None` if the server does not know or refuses ACL LIST.
-fn users_of(server: &mut Peer<'_>) -> Result<Option<BTreeMap<Vec<u8>, User>>, Failure> {
+fn users_of(server: &mut Peer<'_>) -> Result<Option<Users>, Failure> {
     let user = |line: &[u8]| {
         let (name, rules) = split_user(line)?;
         let flag = name.starts_with(ROLE).then_some(&b"on"[..]);
@@ -121,8 +159,7 @@ fn users_of(server: &mut Peer<'_>) -> Result<Option<BTreeMap<Vec<u8>, User>>, Fa
 }
 
 /// The commands that have run at `old` and that `new` knows.
-fn used_commands(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<Vec<Used>, Failure> {
-    const CATEGORIES_AT: usize = 6;
+fn used_commands(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<Vec<Command>, Failure> {
     let statistics = old.section("commandstats")?;
     let called = statistics
         .fields()
@@ -130,15 +167,22 @@ fn used_commands(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<Vec<Used>, Fa
     let names = Vec::from_iter(called.filter_map(|(field, _)| field.strip_prefix("cmdstat_")));
     let questions = Vec::from_iter(names.iter().map(|name| request(&["COMMAND", "INFO", name])));
     let answers = new.try_call_all(0, &questions)?;
-    let used = names.into_iter().zip(answers).filter_map(|(name, answer)| {
-        let answer = answer.ok()?;
-        let categories = items_of(items_of(&answer).first()?).get(CATEGORIES_AT)?;
-        Some(Used {
-            name: name.to_owned(),
-            categories: items_of(categories).iter().map(text_of).collect(),
-        })
-    });
+    let used = names
+        .into_iter()
+        .zip(answers)
+        .filter_map(|(name, answer)| Command::of(name, items_of(&answer.ok()?).first()?));
     Ok(used.collect())
+}
+
+impl Lack {
+    /// Whether --copy-users ends this lack. It changes neither the user `default`, which holds the new server's own password, nor a role.
+    fn is_copied(&self) -> bool {
+        self.name != DEFAULT_USER && !(self.name.starts_with(ROLE) && self.is_present)
+    }
+
+    fn needs_roles(&self) -> bool {
+        self.name.starts_with(ROLE) || self.user.roles().next().is_some()
+    }
 }
 
 fn lacks(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<Option<Vec<Lack>>, Failure> {
@@ -152,7 +196,13 @@ fn lacks(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<Option<Vec<Lack>>, Fa
             (Some(other), true) => Some(user.first_loss(other, &used)?),
             (Some(_), false) => return None,
         };
-        Some(Lack { name, user, effect })
+        let is_present = after.contains_key(&name);
+        Some(Lack {
+            name,
+            user,
+            is_present,
+            effect,
+        })
     };
     Ok(Some(before.into_iter().filter_map(lack).collect()))
 }
@@ -165,11 +215,15 @@ pub fn rejections(
     will_copy: bool,
 ) -> Result<Vec<String>, Failure> {
     let found = lacks(old, new)?.unwrap_or_default();
+    let lacks_roles = found.iter().any(Lack::needs_roles) && !roles::are_known_at(new)?;
     let describe = |lack: Lack| {
-        let advice = match lack.name == DEFAULT_USER {
-            true => "give it the same rules there",
-            false if will_copy => return None,
-            false => "--copy-users copies it",
+        let advice = match lack.is_copied() {
+            true if will_copy => return None,
+            _ if lacks_roles && lack.needs_roles() => {
+                "that server has no ACL roles, so first replace each role by rules of its holders"
+            }
+            true => "--copy-users copies it",
+            false => "give it the same rules there",
         };
         let (name, effect) = (title(&lack.name), lack.effect?);
         Some(format!("the {name} {effect} at {}; {advice}.", new.address))
@@ -226,16 +280,31 @@ pub fn warn_of_missing(
     Ok(())
 }
 
-/// Copies to `new` each ACL user of `old` that is missing on `new` or has fewer permissions there. The user `default` is never copied,
-/// because it holds the new server's own password.
-pub fn copy(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
-    let Some(mut found) = lacks(old, new)? else {
-        return fail(format!(
+/// Adds the reasons why the users of `old` cannot be copied to `new`.
+pub fn check_copy(
+    findings: &mut Findings,
+    old: &mut Peer<'_>,
+    new: &mut Peer<'_>,
+) -> Result<(), Failure> {
+    let obstacles = match (users_of(old)?, users_of(new)?) {
+        (Some(before), Some(after)) => roles::obstacles((old, &before), (new, &after))?,
+        _ => vec![format!(
             "--copy-users needs ACL LIST at {} and {}",
             old.address, new.address
-        ));
+        )],
     };
-    found.retain(|lack| lack.name != DEFAULT_USER);
+    obstacles.into_iter().for_each(|it| findings.obstacle(it));
+    Ok(())
+}
+
+/// Copies to `new` the roles of `old` that it lacks, and each user but `default` that it lacks or that has fewer permissions there.
+pub fn copy(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Failure> {
+    // A role may have changed since the move began.
+    let mut findings = Findings::default();
+    check_copy(&mut findings, old, new)?;
+    findings.tell()?;
+    let mut found = lacks(old, new)?.unwrap_or_default();
+    found.retain(Lack::is_copied);
     found.sort_by_key(|lack| !lack.name.starts_with(ROLE));
     let mut names = Vec::new();
     for Lack { name, user, .. } in found {
@@ -272,10 +341,11 @@ mod tests {
     #[test]
     fn rules_are_compared_by_what_they_allow() {
         let user = |rules: &str| User(rules.split(' ').map(Vec::from).collect());
-        let used = [("get", "@read"), ("client|id", "@connection")].map(|(name, category)| Used {
-            name: name.to_owned(),
-            categories: vec![category.to_owned()],
-        });
+        let used =
+            [("get", "@read"), ("client|id", "@connection")].map(|(name, category)| Command {
+                name: name.to_owned(),
+                categories: vec![category.to_owned()],
+            });
         let old = user("on #a ~a:* resetchannels -@all +@read +client (~b +set)");
         for (rules, loss) in [
             (
