@@ -132,6 +132,8 @@ impl Selector {
                     self.add_keys(pattern, reads, writes)?;
                 }
                 [b'&', pattern @ ..] => self.add_channels(pattern)?,
+                [b'+' | b'-', b'@', name @ ..]
+                    if catalogue.category(name).is_none() && has_command(&rule[1..]) => {}
                 [sign @ (b'+' | b'-'), b'@', name @ ..] => {
                     let bit = catalogue.category(name).ok_or(RuleError::UnknownCommand)?;
                     for id in catalogue.covered_by(bit, *sign == b'+') {
@@ -196,7 +198,13 @@ impl Selector {
     /// Applies `+name`, `+container|sub` or `+command|argument`.
     fn allow(&mut self, catalogue: &Catalogue, name: &[u8]) -> Result<(), RuleError> {
         let container = name.split(|byte| *byte == b'|').next().unwrap_or_default();
-        if catalogue.find(container).is_none() && has_command(name) {
+        // Only other servers have the container, or only they have this subcommand of it.
+        let missing = if has_command(container) {
+            container
+        } else {
+            name
+        };
+        if has_command(missing) && catalogue.find(missing).is_none() {
             return Ok(());
         }
         let Some(bar) = name.iter().rposition(|byte| *byte == b'|') else {

@@ -97,17 +97,46 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("stream-stats", "no"),
 ];
 
-/// Commands of Redis and Valkey that are missing here or were at some time, sorted. Configurations may forbid or
-/// rename them.
+/// Commands, subcommands and ACL categories of Redis and Valkey that are missing here or were at some time, sorted.
+/// Configurations may allow, forbid or rename them.
 const COMMANDS: &[&str] = &[
+    "@pathhash",
+    "acl|digest",
     "backup",
     "bgrewriteaof",
+    "bitconvert",
+    "bitrangeintarray",
     "bless",
     "bzmove",
     "commandlog",
+    "config|info",
     "failover",
+    "gcra",
+    "gcrasetvalue",
     "himport",
+    "phdel",
+    "phget",
+    "phgetall",
+    "phmget",
+    "phmset",
+    "phpathcount",
+    "phpathdel",
+    "phpathexists",
+    "phpathscan",
+    "phprefixes",
+    "phscan",
+    "phset",
+    "saddex",
     "sentinel",
+    "sexpire",
+    "sexpireat",
+    "sexpiretime",
+    "spersist",
+    "spexpire",
+    "spexpireat",
+    "spexpiretime",
+    "spttl",
+    "sttl",
     "vadd",
     "vcard",
     "vdim",
@@ -170,14 +199,13 @@ pub(super) fn is_default(name: &str, value: &[u8]) -> bool {
     value.eq_ignore_ascii_case(found.map_or("", |(_, default)| default).as_bytes())
 }
 
-/// Whether other servers have this command, or the container of this subcommand, ignoring case. Only for commands
-/// that do not exist here.
+/// Whether other servers have this command, `@category` or subcommand, or the subcommand's container, ignoring case.
+/// Only for names that do not exist here.
 pub fn has_command(name: &[u8]) -> bool {
+    let name = name.to_ascii_lowercase();
     let container = name.split(|byte| *byte == b'|').next().unwrap_or_default();
-    let container = container.to_ascii_lowercase();
-    COMMANDS
-        .binary_search_by(|known| known.as_bytes().cmp(&container))
-        .is_ok()
+    let mut known = COMMANDS.iter().map(|known| known.as_bytes());
+    known.any(|known| known == name || known == container)
 }
 
 #[cfg(test)]
