@@ -1,6 +1,6 @@
 //! Reading and writing users and roles: `user` and `role` lines of redis.conf, and the ACL file.
 
-use super::roles::{Roles, check_name, resolve};
+use super::roles::{MissingRole, Roles, check_name};
 use super::rule_error::{RuleError, syntax_error_cause};
 use super::selector::has_spaces;
 use super::user::{Setting, User};
@@ -69,12 +69,34 @@ pub(super) fn merge_selectors(words: &[&[u8]]) -> Result<Vec<Zeroizing<Vec<u8>>>
     }
 }
 
-type Users = BTreeMap<Box<[u8]>, User>;
+/// Each user with the number of its line.
+type Users = BTreeMap<Box<[u8]>, (usize, User)>;
+
+/// What an ACL file defines. Its users do not have the permissions of their roles yet.
+pub(super) struct Contents {
+    pub users: Users,
+    pub roles: Roles,
+}
+
+impl Contents {
+    /// Fails as [`read_file`] does, if `wrong_role` returns a role for any user.
+    pub(super) fn check_roles(
+        &self,
+        path: &str,
+        wrong_role: impl for<'u> Fn(&[u8], &'u User, &Roles) -> Option<&'u [u8]>,
+    ) -> Result<(), Vec<u8>> {
+        let faults = self.users.iter().filter_map(|(name, (number, user))| {
+            let missing = MissingRole::new(name, wrong_role(name, user, &self.roles)?);
+            Some(format!("{path}:{number}: {missing}. "))
+        });
+        refuse_if_any(String::from_iter(faults).into_bytes())
+    }
+}
 
 /// Reads the users and roles of the ACL file `path`. The error lists everything that is wrong with the file, in one line.
 ///
 /// Lines that begin with `#` are comments in every dialect, as in Redis 8.8.
-pub(super) fn read_file(path: &str, setting: Setting<'_>) -> Result<(Users, Roles), Vec<u8>> {
+pub(super) fn read_file(path: &str, setting: Setting<'_>) -> Result<Contents, Vec<u8>> {
     let text = read_bounded(path).map_err(|error| {
         let text = os_error_text(&error);
         format!("Error loading ACLs, opening file '{path}': {text}").into_bytes()
@@ -103,13 +125,12 @@ pub(super) fn read_file(path: &str, setting: Setting<'_>) -> Result<(Users, Role
             None => {}
         }
     }
-    for (name, user) in &mut users {
-        if let Err(why) = resolve(user, &roles) {
-            faults.extend([path.as_bytes(), b": user '", name, b"': ", &why, b". "].concat());
-        }
-    }
+    refuse_if_any(faults).map(|()| Contents { users, roles })
+}
+
+fn refuse_if_any(mut faults: Vec<u8>) -> Result<(), Vec<u8>> {
     if faults.is_empty() {
-        return Ok((users, roles));
+        return Ok(());
     }
     faults.extend_from_slice(
         b"WARNING: ACL errors detected, no change to the previously active ACL rules was performed",
@@ -136,15 +157,17 @@ fn read_role(words: &[&[u8]], setting: Setting<'_>, roles: &mut Roles) -> Result
         .split_first()
         .ok_or("A role line requires a role name")?;
     check_name(name)?;
+    let shown = name.escape_ascii();
     let mut role = User::new(setting);
     let rules =
         merge_selectors(rules).map_err(|_| "Unmatched parenthesis in selector definition")?;
     for (position, rule) in (1..).zip(&rules) {
         let applied = role.apply_permission(setting, trim(rule, b"\t\r\n"));
-        applied.map_err(|error| format!("Error in rule {position} of the role: {error}"))?;
+        applied
+            .map_err(|error| format!("Error in rule {position} of the role '{shown}': {error}"))?;
     }
     match roles.insert(Box::from(*name), Arc::new(role)) {
-        Some(_) => Err(format!("Duplicate role '{}'", name.escape_ascii())),
+        Some(_) => Err(format!("Duplicate role '{shown}'")),
         None => Ok(()),
     }
 }
@@ -182,7 +205,7 @@ fn read_line(
         faults.extend(format!("' found on line {number}. ").bytes());
         return;
     };
-    let user = place.insert(User::new(setting));
+    let (_, user) = place.insert((number, User::new(setting)));
     let Ok(rules) = merge_selectors(rules) else {
         faults.extend(
             format!("{path}:{number}: Unmatched parenthesis in selector definition.").bytes(),

@@ -41,7 +41,7 @@ pub use identity::Identity;
 pub use log::{DenialContext, Log, LogEntry, Numbered, Reason};
 pub use login::Login;
 pub use password::PasswordHash;
-pub use roles::roles_of;
+pub use roles::{MissingRole, missing_roles, reload, roles_of};
 pub use rule_error::{RuleError, syntax_error_cause};
 pub use selector::{AccessRequest, ChannelUse, DatabaseUse, Denial, KeyUse, Selector};
 pub use user::{User, allows_key, key_patterns, may_read_key};

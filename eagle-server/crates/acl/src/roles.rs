@@ -2,13 +2,18 @@
 //!
 //! Each user has a copy of the selectors of its roles, so the check of a request looks nothing up. A change of a role replaces its holders.
 //!
+//! A user may hold a role that does not exist: a file names it, or one node has deleted it while another gave it. Such a role grants
+//! nothing, and stays in the user's rules wherever they are shown or saved. No command gives a user such a role.
+//!
 //! Where roles and users are listed together, a role goes by its *entry name*, `role NAME`. No user can have that name.
 
+use super::file::read_file;
 use super::identity::Identity;
 use super::user::User;
 use super::users::{Acl, apply_all};
 use eagle_base::config::texts::ROLE;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
 
 /// The permissions of each role. They have the form of a user that cannot log in.
@@ -28,14 +33,83 @@ pub(super) fn check_name(name: &[u8]) -> Result<(), &'static str> {
     }
 }
 
-/// Gives `user` the present permissions of its roles. The error names a role that does not exist; the others are given all the same.
-pub(super) fn resolve(user: &mut User, roles: &Roles) -> Result<(), Vec<u8>> {
+/// Gives `user` the present permissions of its roles.
+pub(super) fn resolve(user: &mut User, roles: &Roles) {
     let found = user.roles.iter().filter_map(|name| roles.get(name));
     user.inherited = found.flat_map(|role| role.selectors().cloned()).collect();
-    match user.roles.iter().find(|name| !roles.contains_key(*name)) {
-        Some(name) => Err([b"The role does not exist: '", &**name, b"'"].concat()),
-        None => Ok(()),
+}
+
+/// The roles of `user` that do not exist.
+fn missing<'u>(user: &'u User, roles: &Roles) -> impl Iterator<Item = &'u [u8]> {
+    let held = user.roles.iter().map(|name| &name[..]);
+    held.filter(|name| !roles.contains_key(*name))
+}
+
+/// A user holds a role that does not exist. `Display` says so.
+pub struct MissingRole {
+    pub user: Box<[u8]>,
+    role: Box<[u8]>,
+}
+
+impl MissingRole {
+    pub(super) fn new(user: &[u8], role: &[u8]) -> MissingRole {
+        let (user, role) = (user.into(), role.into());
+        MissingRole { user, role }
     }
+}
+
+impl fmt::Display for MissingRole {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (user, role) = (self.user.escape_ascii(), self.role.escape_ascii());
+        write!(
+            f,
+            "The user '{user}' holds the role '{role}', which does not exist"
+        )
+    }
+}
+
+/// All roles that users hold and that do not exist.
+pub fn missing_roles(acl: &Acl) -> Vec<MissingRole> {
+    let (users, mut found) = (acl.all(), Vec::new());
+    let roles = acl.roles.read();
+    for identity in users {
+        let user = identity.user();
+        found.extend(missing(&user, &roles).map(|role| MissingRole::new(identity.name(), role)));
+    }
+    found
+}
+
+/// The first role of `user` that does not exist, unless it was missing for the `former` state of that user too.
+pub(super) fn newly_missing<'u>(
+    user: &'u User,
+    roles: &Roles,
+    former: Option<&User>,
+    former_roles: &Roles,
+) -> Option<&'u [u8]> {
+    let known = former.into_iter().flat_map(|it| missing(it, former_roles));
+    let known = BTreeSet::from_iter(known);
+    missing(user, roles).find(|name| !known.contains(name))
+}
+
+/// ACL LOAD. It differs from [`Acl::load_and_tell`] in two ways. The roles that `is_kept` names stay, unless the file defines them. And it
+/// refuses a file that would leave a user with a missing role, unless that user lacks the role already.
+pub fn reload(
+    acl: &Acl,
+    path: &str,
+    all_channels: bool,
+    is_kept: impl Fn(&[u8]) -> bool,
+    changed: impl FnMut(&Arc<Identity>, &User, &User),
+) -> Result<Vec<Arc<Identity>>, Vec<u8>> {
+    let mut contents = read_file(path, acl.setting(all_channels))?;
+    let present = acl.roles.read().clone();
+    for (name, role) in present.iter().filter(|(name, _)| is_kept(name)) {
+        (contents.roles.entry(name.clone())).or_insert_with(|| role.clone());
+    }
+    contents.check_roles(path, |name, user, roles| {
+        let former = acl.find(name).map(|it| Arc::clone(&it.user()));
+        newly_missing(user, roles, former.as_deref(), &present)
+    })?;
+    Ok(acl.replace_all(contents, changed))
 }
 
 /// The names of the roles that `user` holds.
@@ -152,8 +226,7 @@ impl Acl {
             let old = identity.user();
             if old.roles.iter().any(|held| **held == *name) {
                 let mut user = User::clone(&old);
-                // A shared role may be deleted while another node gives it to a user. It then grants nothing.
-                let _ = resolve(&mut user, &roles);
+                resolve(&mut user, &roles);
                 identity.replace(user);
                 changed(identity, &old, &identity.user());
             }

@@ -1,10 +1,10 @@
 //! All ACL users of the server.
 
 use super::catalogue::Catalogue;
-use super::file::{Declaration, merge_selectors, read_file};
+use super::file::{Contents, Declaration, merge_selectors, read_file};
 use super::identity::Identity;
 use super::log::Log;
-use super::roles::{Roles, resolve};
+use super::roles::{Roles, newly_missing, resolve};
 use super::rule_error::RuleError;
 use super::selector::has_spaces;
 use super::user::{Setting, User};
@@ -89,13 +89,7 @@ impl Acl {
     /// A line for each user that recreates it, without the word `user`.
     pub fn lines(&self) -> Vec<Vec<u8>> {
         let line = |identity: &Arc<Identity>| {
-            let mut user = Arc::clone(&identity.user());
-            if !user.roles.is_empty() {
-                // A file with a missing role would not load.
-                let roles = self.roles.read();
-                (Arc::make_mut(&mut user).roles).retain(|name| roles.contains_key(name));
-            }
-            let rules = user.rules_in(self.catalogue, self.manners);
+            let rules = identity.user().rules_in(self.catalogue, self.manners);
             [identity.name(), b" ", &rules].concat()
         };
         self.users.read().values().map(line).collect()
@@ -122,8 +116,8 @@ impl Acl {
         changed: impl FnOnce(&Arc<Identity>, &User, &User),
     ) -> Result<(), Vec<u8>> {
         let mut users = self.change();
-        let mut user = self.draft(users.get(name), rules, all_channels)?;
-        resolve(&mut user, &self.roles.read())?;
+        let mut user = self.draft_by_command(users.get(name), rules, all_channels)?;
+        resolve(&mut user, &self.roles.read());
         put(&mut users, name, user, changed);
         Ok(())
     }
@@ -141,6 +135,21 @@ impl Acl {
         Ok(user)
     }
 
+    /// As [`Acl::draft`], but refuses to give the user a role that does not exist.
+    fn draft_by_command(
+        &self,
+        known: Option<&Arc<Identity>>,
+        rules: &[&[u8]],
+        all_channels: bool,
+    ) -> Result<User, Vec<u8>> {
+        let user = self.draft(known, rules, all_channels)?;
+        let (former, roles) = (known.map(|it| Arc::clone(&it.user())), self.roles.read());
+        match newly_missing(&user, &roles, former.as_deref(), &roles) {
+            Some(role) => Err([b"The role does not exist: '", role, b"'"].concat()),
+            None => Ok(user),
+        }
+    }
+
     /// What [`Acl::rules_of`] would return after `rules` were applied to a user or to `role NAME`. Changes nothing.
     #[doc(hidden)]
     pub fn preview(
@@ -152,8 +161,7 @@ impl Acl {
         if let Some(name) = name.strip_prefix(ROLE) {
             return Ok(self.entry_of_role(&self.draft_role(name, rules, all_channels, false)?));
         }
-        let mut user = self.draft(self.find(name).as_ref(), rules, all_channels)?;
-        resolve(&mut user, &self.roles.read())?;
+        let user = self.draft_by_command(self.find(name).as_ref(), rules, all_channels)?;
         Ok(user.rules_in(self.catalogue, self.manners))
     }
 
@@ -177,7 +185,7 @@ impl Acl {
         };
         words.insert(0, b"reset");
         let (mut user, mut users) = (self.draft(None, &words, false)?, self.change());
-        let _ = resolve(&mut user, &self.roles.read());
+        resolve(&mut user, &self.roles.read());
         put(&mut users, name, user, changed);
         Ok(None)
     }
@@ -216,7 +224,9 @@ impl Acl {
         for Declaration { name, rules } in declarations {
             if let Some(name) = name.strip_prefix(ROLE) {
                 let rules = Vec::from_iter(rules.iter().map(|rule| &rule[..]));
-                let role = self.draft_role(name, &rules, all_channels, true)?;
+                let role = self.draft_role(name, &rules, all_channels, true);
+                let role =
+                    role.map_err(|why| [b"Error in the role '", name, b"': ", &why].concat())?;
                 self.roles.write().insert(name.into(), Arc::new(role));
             }
         }
@@ -246,7 +256,7 @@ impl Acl {
                     parts.concat()
                 })?;
             }
-            resolve(&mut user, &self.roles.read())?;
+            resolve(&mut user, &self.roles.read());
             if !user.is_enabled() {
                 tracing::info!(
                     "The user '{}' is disabled (there is no 'on' modifier in the user description). Make sure this is \
@@ -270,13 +280,27 @@ impl Acl {
         &self,
         path: &str,
         all_channels: bool,
-        mut changed: impl FnMut(&Arc<Identity>, &User, &User),
+        changed: impl FnMut(&Arc<Identity>, &User, &User),
     ) -> Result<Vec<Arc<Identity>>, Vec<u8>> {
-        let (mut fresh, roles) = read_file(path, self.setting(all_channels))?;
+        let contents = read_file(path, self.setting(all_channels))?;
+        Ok(self.replace_all(contents, changed))
+    }
+
+    /// Returns the users that no longer exist.
+    pub(super) fn replace_all(
+        &self,
+        contents: Contents,
+        mut changed: impl FnMut(&Arc<Identity>, &User, &User),
+    ) -> Vec<Arc<Identity>> {
+        let mut fresh =
+            BTreeMap::from_iter(contents.users.into_iter().map(|(name, (_, mut user))| {
+                resolve(&mut user, &contents.roles);
+                (name, user)
+            }));
         let all_powerful = || User::all_powerful(self.catalogue);
         fresh.entry(DEFAULT.into()).or_insert_with(all_powerful);
         let mut users = self.change();
-        *self.roles.write() = roles;
+        *self.roles.write() = contents.roles;
         let mut known = std::mem::take(&mut *users);
         for (name, user) in fresh {
             let identity = match known.remove(&name) {
@@ -292,7 +316,7 @@ impl Acl {
         }
         let gone: Vec<_> = known.into_values().collect();
         gone.iter().for_each(|identity| identity.retire());
-        Ok(gone)
+        gone
     }
 
     /// Writes all users to the ACL file `path`. The old file stays until the new one is complete.
@@ -302,7 +326,7 @@ impl Acl {
         super::file::write_file(path, &self.role_lines(), &self.lines())
     }
 
-    /// Checks a `user` line of the configuration file. Unknown commands are only detected later.
+    /// Checks a `user` or `role` line of the configuration file. As in Redis, a user's unknown commands are only detected later.
     pub fn check_declaration(
         catalogue: &Catalogue,
         declaration: &Declaration,
@@ -312,13 +336,15 @@ impl Acl {
             all_channels: false,
         };
         let mut user = User::new(setting);
-        let apply = match declaration.name.strip_prefix(ROLE) {
-            Some(_) => User::apply_permission,
-            None => User::apply,
+        let is_role = declaration.name.starts_with(ROLE);
+        let apply = match is_role {
+            true => User::apply_permission,
+            false => User::apply,
         };
         for (index, rule) in declaration.rules.iter().enumerate() {
             match apply(&mut user, setting, rule) {
-                Ok(()) | Err(RuleError::UnknownCommand) => {}
+                Ok(()) => {}
+                Err(RuleError::UnknownCommand) if !is_role => {}
                 Err(error) => return Err((index, error)),
             }
         }

@@ -383,19 +383,21 @@ impl Loader<'_, '_> {
     }
 
     fn add_user(&mut self, words: &[Vec<u8>]) -> Result<(), Reject> {
+        let role = words[0].strip_prefix(ROLE);
+        let kind = role.map_or("user", |_| "role");
         let is_known = !self.user_names.insert(words[0].clone());
         let checked = if is_known {
-            let duplicate = "Duplicate user found. A user can only be defined once in config files";
-            Err((1, duplicate.to_owned()))
+            let duplicate = format!(
+                "Duplicate {kind} found. A {kind} can only be defined once in config files"
+            );
+            Err((1, duplicate))
         } else {
             (self.around.check_user)(words)
         };
         checked.map_err(|(position, reason)| {
-            let word = match position.checked_sub(1) {
-                None => "user".into(),
-                Some(index) => String::from_utf8_lossy(&words[index]),
-            };
-            Reject::from(format!("Error in user declaration '{word}': {reason}"))
+            let of_user = || position.checked_sub(1).map(|index| &words[index][..]);
+            let word = String::from_utf8_lossy(role.or_else(of_user).unwrap_or(b"user"));
+            Reject::from(format!("Error in {kind} declaration '{word}': {reason}"))
         })?;
         self.startup.users.push(words.to_vec());
         Ok(())

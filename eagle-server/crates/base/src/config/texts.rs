@@ -58,6 +58,8 @@ pub struct Text {
     pub users: BTreeMap<Vec<u8>, u64>,
     /// The same by the main name of the directive. Several lines have one digest.
     pub directives: BTreeMap<Vec<u8>, u64>,
+    /// The number of each user's line.
+    user_lines: BTreeMap<Vec<u8>, usize>,
     pub revision: Option<Revision>,
     default_passwords: u64,
 }
@@ -99,7 +101,7 @@ impl Text {
             ..Text::default()
         };
         text.digest = xxh3_64_with_seed(bytes, text.id());
-        for line in bytes.split(|byte| *byte == b'\n').map(trimmed) {
+        for (number, line) in (1..).zip(bytes.split(|byte| *byte == b'\n').map(trimmed)) {
             if line.starts_with(b"#") {
                 text.revision = Revision::parse(line).or(text.revision);
                 continue;
@@ -107,6 +109,7 @@ impl Text {
             match &Zeroizing::new(split(line))[..] {
                 [keyword, user, rules @ ..] if keyword.eq_ignore_ascii_case(b"user") => {
                     text.users.insert(user.clone(), digest(1, rules));
+                    text.user_lines.insert(user.clone(), number);
                     if user == b"default" {
                         let is_password =
                             |rule: &&Vec<u8>| matches!(&rule[..], [b'#' | b'>', ..] | b"nopass");
@@ -165,6 +168,16 @@ impl Texts {
     pub fn other_with_user(&self, name: &[u8]) -> Option<&Text> {
         let mut others = self.others.iter();
         others.find(|text| text.users.contains_key(name))
+    }
+
+    /// Where this user is defined: the name of the text, with the number of the line if that is a file.
+    pub fn place_of_user(&self, name: &[u8]) -> Option<String> {
+        let mut all = std::iter::once(&self.main).chain(&self.others);
+        let (text, number) = all.find_map(|text| Some((text, text.user_lines.get(name)?)))?;
+        Some(match text.modified_ms {
+            Some(_) => format!("{}:{number}", text.name.display()),
+            None => text.name.display().to_string(),
+        })
     }
 
     /// The revision that describes these texts as they are.

@@ -6,6 +6,7 @@
 //! by which nodes agree on that secret.
 
 use super::edits::Edits;
+use super::holders::Holders;
 use super::{Catalogue, Change, Contact, Key, Kind, RETRY_PAUSE, Spread, Subject, file, wire};
 use crate::state::{Direction, LinkId};
 use crate::{Cluster, NodeId};
@@ -66,6 +67,9 @@ pub struct State {
     pub edits_error: Option<String>,
     /// Why values are not in force on this node.
     pub problems: BTreeMap<Key, String>,
+    /// A sentence for each role that a user holds and this node lacks.
+    pub missing_roles: Vec<String>,
+    holders: Holders,
     pub passwords: super::Passwords,
     /// Why the file lacks entries of other nodes.
     store_error: Option<String>,
@@ -113,6 +117,17 @@ impl State {
     pub fn reapply_users(&mut self) {
         let users = self.spread.catalogue().of_kind(Kind::User);
         self.unapplied.extend(users.map(|(key, _)| key.clone()));
+    }
+
+    /// Takes note of this node's users and their roles, in pairs.
+    pub fn set_holders(&mut self, pairs: impl Iterator<Item = [Bytes; 2]>) {
+        self.holders.set_own(pairs, self.spread.catalogue());
+    }
+
+    /// The users that only other nodes have, each with one of its roles. A node counts for as long as its status does.
+    pub fn holders_elsewhere(&self) -> impl Iterator<Item = (NodeId, [Bytes; 2])> {
+        let all = self.holders.of_peers(self.catalogue());
+        all.filter(|(id, _)| self.peers.contains_key(id))
     }
 
     /// Changes whenever the catalogue does.
@@ -204,6 +219,7 @@ impl State {
                 .collect::<String>()
         };
         let all = self.store_error.iter().cloned().chain(of_values);
+        let all = all.chain(self.missing_roles.iter().cloned());
         Report {
             is_current: true,
             problems: all.take(PROBLEMS_MAX).map(line).collect(),
@@ -315,6 +331,7 @@ pub fn exchange(cluster: &Cluster, topics: Topics) {
             _ if !topics.values => {}
             wire::STATUS => state.note_status(sender, body),
             wire::PASSWORDS => state.passwords.note(sender, body),
+            wire::HOLDERS => drop(state.holders.peers.insert(sender, body.to_vec())),
             wire::PULL if !pulling.contains(&sender) => pulling.push(sender),
             wire::ENTRIES => drop(arrived.merge_all(&wire::read_entries(body).unwrap_or_default())),
             _ => {}
@@ -353,12 +370,14 @@ pub fn exchange(cluster: &Cluster, topics: Topics) {
     }
     let problems = state.own_report().problems.join("\n");
     let status = [&state.digest().to_be_bytes()[..], problems.as_bytes()].concat();
-    let hash = xxh3_64(&status) ^ xxh3_64(&state.passwords.own);
+    let hash = xxh3_64(&status) ^ xxh3_64(&state.passwords.own) ^ xxh3_64(&state.holders.own);
     let frame = wire::frame(myself, wire::STATUS, &status);
     let passwords = wire::frame(myself, wire::PASSWORDS, &state.passwords.own);
     (state.passwords.peers).retain(|id, _| routes.contains_key(id));
+    (state.holders.peers).retain(|id, _| routes.contains_key(id));
     tell(&mut state.told, &routes, hash, |id| {
-        send(id, &passwords) && send(id, &frame)
+        let holders = wire::frame(myself, wire::HOLDERS, &state.holders.own);
+        send(id, &passwords) && send(id, &holders) && send(id, &frame)
     });
 }
 

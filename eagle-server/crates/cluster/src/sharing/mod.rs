@@ -8,6 +8,7 @@ mod catalogue;
 pub mod edits;
 mod exchange;
 pub mod file;
+mod holders;
 mod keyring;
 #[cfg(test)]
 mod laws;

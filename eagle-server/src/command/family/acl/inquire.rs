@@ -2,15 +2,17 @@
 
 use super::{admin, hide_user_names, open};
 use crate::command::request::args::{Args, parse_integer};
+use crate::command::request::conditions;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError, subcommand_syntax};
 use crate::command::request::permission;
 use crate::command::request::spec::{Command, Docs};
 use crate::command::request::table::{Lookup, table};
-use eagle_acl::{Denial, Numbered, Selector, User, roles_of};
+use eagle_acl::{Denial, KeyUse, Numbered, Selector, User, roles_of};
 use eagle_base::config::Manners;
 use eagle_core::resp::Writer;
 use eagle_core::text::c_string::c_string;
+use std::sync::Arc;
 
 /// ACL WHOAMI -- the name of the connection's user.
 pub(super) const WHOAMI: Command = open(
@@ -318,11 +320,26 @@ fn dryrun(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             b"' not found",
         ]));
     };
-    if !entry.command.accepts(argv.len()) {
+    let has_conditions = conditions::are_valid(entry, argv);
+    if !entry.command.accepts(argv.len()) && !has_conditions {
         return Err(errors::wrong_arity(&entry.full_name));
     }
-    let request = permission::request_of(cx.session, &cx.config, entry, argv);
-    let denial = match identity.user().check(permission::catalogue(), &request) {
+    let mut request = permission::request_of(cx.session, &cx.config, entry, argv);
+    let user = Arc::clone(&identity.user());
+    let mut outcome = user.check(permission::catalogue(), &request);
+    // As EXEC does, check the key of each condition by itself.
+    let mut position = 2;
+    for words in conditions::of(argv).filter(|_| has_conditions) {
+        request.keys.clear();
+        request.keys.push(KeyUse {
+            position,
+            reads: true,
+            writes: false,
+        });
+        outcome = outcome.and_then(|()| user.check(permission::catalogue(), &request));
+        position += words.len();
+    }
+    let denial = match outcome {
         Ok(()) => return cx.reply_ok(),
         Err(denial) => denial,
     };

@@ -6,11 +6,12 @@ use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError, subcommand_syntax};
 use crate::command::request::spec::{Command, Docs};
 use crate::command::service::sharing::{
-    Recorder, apply_loaded_users, apply_values, is_hearing_too_much, record_unshared, save_users,
+    Recorder, apply_loaded_users, apply_values, is_hearing_too_much, record_unshared,
+    roles_beside_file, save_users, unshared_roles,
 };
 use crate::node::Node;
 use bytes::Bytes;
-use eagle_acl::{Identity, User};
+use eagle_acl::{Identity, User, reload};
 use eagle_base::config::topic::PubsubDefault;
 use eagle_cluster::sharing::{self, Key, Kind};
 use std::sync::Arc;
@@ -69,7 +70,7 @@ pub(super) fn key_of(name: &[u8]) -> Key {
     (Kind::User, Bytes::copy_from_slice(name))
 }
 
-/// Works out the new rules on a copy of the user or role, so that they are stored before they are in force.
+/// Works out the new rules on a copy of the user or role, so that they are stored before they are in force. Shares a user's roles with it.
 pub(super) fn set_shared_user(
     cx: &mut Context<'_>,
     mut recorder: Recorder<'_>,
@@ -81,7 +82,10 @@ pub(super) fn set_shared_user(
     // A change of another node may have arrived a moment ago.
     cx.session.closing |= apply_values(cx.node, &mut recorder.state, own);
     let rules = acl.preview(name, rules, new_users_hear_all(cx));
-    recorder.record(vec![(key_of(name), Some(rules.map_err(refused)?.into()))])?;
+    let rules = rules.map_err(refused)?;
+    let mut changes = unshared_roles(cx.node, &recorder.state, &rules);
+    changes.push((key_of(name), Some(rules.into())));
+    recorder.record(changes)?;
     cx.session.closing |= apply_values(cx.node, &mut recorder.state, own);
     match recorder.state.problems.get(&key_of(name)) {
         Some(why) => Err(refused(why.clone().into_bytes())),
@@ -208,9 +212,9 @@ fn load(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         }
     };
     let mut shared = node.cluster.as_deref().map(sharing::lock);
-    let outcome = node
-        .acl
-        .load_and_tell(file, new_users_hear_all(cx), changed);
+    let kept = roles_beside_file(node, shared.as_deref());
+    let is_kept = |role: &[u8]| kept.contains(role);
+    let outcome = reload(&node.acl, file, new_users_hear_all(cx), is_kept, changed);
     if outcome.is_ok() {
         kills_itself |= apply_loaded_users(node, shared.as_deref_mut(), file, own);
     }

@@ -10,6 +10,7 @@ use crate::command::request::spec::{Command, Docs};
 use crate::command::service::sharing::{Recorder, apply_values, record_unshared};
 use eagle_acl::{Identity, User, roles_of};
 use eagle_base::config::texts::ROLE;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 const fn docs(summary: &'static str, complexity: &'static str) -> Docs {
@@ -72,6 +73,20 @@ fn delrole(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         cx.session.closing |= apply_values(cx.node, &mut recorder.state, Some(cx.session.info.id));
         if let Some(held) = acl.first_held_role(names) {
             return Err(refused(held));
+        }
+        let asked = BTreeSet::from_iter(names.iter().copied());
+        let held =
+            (recorder.state.holders_elsewhere()).find(|(_, [_, role])| asked.contains(&role[..]));
+        if let Some((id, [user, role])) = held {
+            let tail = format!("' of the node {id}. Remove it from that user first.");
+            let parts: [&[u8]; 5] = [
+                b"ERR Role '",
+                &role,
+                b"' is assigned to the user '",
+                &user,
+                tail.as_bytes(),
+            ];
+            return Err(CommandError::quoting(&parts));
         }
         let keys = names.iter().map(|name| key_of(&[ROLE, name].concat()));
         recorder.record(keys.map(|key| (key, None)).collect())?;

@@ -126,6 +126,11 @@ pub(super) fn settle(node: &Node, cluster: &Cluster, state: &mut State) -> Vec<S
             listed(&held)
         ));
     }
+    if let Some(first) = state.missing_roles.first() {
+        sentences.push(format!(
+            "{first}. Create the role by ACL SETROLE, or take it from its holders."
+        ));
+    }
     if secret::is_of_former_password(node) {
         sentences.push(
             "This node's `requirepass` is no password of the user default any more, but the bus secret is derived from it. Set the \
