@@ -144,3 +144,14 @@ fn the_replicas_of_a_single_server_get_the_users_or_are_named() {
     let warning = format!("users are not copied to the replica {}", stranger.address());
     assert!(said.contains(&warning), "{said}");
 }
+
+/// A file may give a user a role that does not exist. That role grants nothing, until a role of its name appears.
+#[test]
+fn the_holder_of_a_missing_role_does_not_get_the_role_of_the_other_server() {
+    let files = ["role ops ~* +@all\n", "user mon on >m role=ops\n"];
+    let [with_role, with_holder] =
+        files.map(|text| at_once(Launch::eagledb()).config_file(text).start());
+    for (old, new) in [(&with_role, &with_holder), (&with_holder, &with_role)] {
+        assert_refused(old, new, &["the role ops", "held by mon", "does not exist"]);
+    }
+}

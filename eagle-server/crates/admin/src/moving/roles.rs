@@ -65,10 +65,14 @@ pub fn are_known_at(server: &mut Peer<'_>) -> Result<bool, Failure> {
     Ok(!answer.is_err_and(|refusal| refusal.starts_with("ERR")))
 }
 
-/// `held by` and the names of the users who have `role`.
-fn holders(users: &Users, role: &[u8]) -> String {
+/// The names of the users who hold `role`.
+fn holders<'u>(users: &'u Users, role: &[u8]) -> BTreeSet<&'u [u8]> {
     let holders = (users.iter()).filter(|(_, user)| user.roles().any(|held| held == role));
-    let names = Vec::from_iter(holders.map(|(name, _)| name.escape_ascii().to_string()));
+    holders.map(|(name, _)| &name[..]).collect()
+}
+
+fn held_by(holders: &BTreeSet<&[u8]>) -> String {
+    let names = Vec::from_iter(holders.iter().map(|name| name.escape_ascii().to_string()));
     match names.is_empty() {
         true => "held by nobody".to_owned(),
         false => format!("held by {}", names.join(", ")),
@@ -80,27 +84,36 @@ pub fn obstacles(
     (old, before): (&Peer<'_>, &Users),
     (new, after): (&mut Peer<'_>, &Users),
 ) -> Result<Vec<String>, Failure> {
-    if !before.keys().any(|name| name.starts_with(ROLE)) {
+    let defined = before.keys().filter_map(|name| name.strip_prefix(ROLE));
+    let roles = BTreeSet::from_iter(defined.chain(before.values().flat_map(User::roles)));
+    if roles.is_empty() {
         return Ok(Vec::new());
     }
     let (are_known, commands) = (are_known_at(new)?, commands_of(new)?);
     let (from, to) = (&old.address, &new.address);
-    let obstacle = |(name, rules): (&Vec<u8>, &User)| {
-        let role = name.strip_prefix(ROLE)?;
-        let (shown, old_holders) = (role.escape_ascii(), holders(before, role));
-        if !are_known {
-            return Some(format!(
-                "{to} has no ACL roles, so --copy-users cannot copy the role {shown} ({old_holders}). At {from}, give its \
-                 rules to the holders themselves, and delete the role"
-            ));
-        }
-        (!allow_the_same(rules, after.get(name)?, &commands)).then(|| {
+    let obstacle = |role: &[u8]| {
+        let (name, shown) = ([ROLE, role].concat(), role.escape_ascii());
+        let (old_holders, new_holders) = (holders(before, role), holders(after, role));
+        let (at_old, at_new) = (held_by(&old_holders), held_by(&new_holders));
+        // A user may hold a role that does not exist, and gets the rights of any role that takes its name.
+        let missing = |server, holders| {
             format!(
-                "the role {shown} has other rules at {to} ({}) than at {from} ({old_holders}), so --copy-users could give \
-                 users more rights. Give the role the same rules at both servers, or another name at one",
-                holders(after, role)
+                "the role {shown} is {holders} at {server}, but does not exist there. Create it there, or take it from its holders"
             )
+        };
+        Some(match (before.get(&name), after.get(&name)) {
+            (None, _) => missing(from, at_old),
+            _ if !are_known => format!(
+                "{to} has no ACL roles, so --copy-users cannot copy the role {shown} ({at_old}). At {from}, give its \
+                 rules to the holders themselves, and delete the role"
+            ),
+            (_, None) if !new_holders.is_subset(&old_holders) => missing(to, at_new),
+            (Some(one), Some(other)) if !allow_the_same(one, other, &commands) => format!(
+                "the role {shown} has other rules at {to} ({at_new}) than at {from} ({at_old}), so --copy-users could give \
+                 users more rights. Give the role the same rules at both servers, or another name at one"
+            ),
+            _ => return None,
         })
     };
-    Ok(before.iter().filter_map(obstacle).collect())
+    Ok(roles.into_iter().filter_map(obstacle).collect())
 }
