@@ -14,7 +14,7 @@
 #   valkey-cluster  Valkey's cluster files
 #   tls      the suite of Redis 7.0 with TLS
 #
-#   NIGHTLY_SEED     repeats an earlier run
+#   NIGHTLY_SEED     repeats an earlier run. With `fixed`, each test keeps its own seeds, and looks for no new cases
 #   NIGHTLY_SECONDS  how long each generated test of `cases` goes on (default: 120)
 #
 # The reports of each part are in target/nightly.
@@ -42,12 +42,13 @@ part_quick() {
 }
 
 part_models() {
-  EAGLEDB_ALL=1 PROPTEST_RNG_SEED=$seed CLUSTER_SIM_SEED=$seed CLUSTER_SIM_SEEDS=100 CLUSTER_SIM_MOVES=300 CLUSTER_SIM_LOSSLESS=100 \
-    CLUSTER_SIM_SEATS=100 CLUSTER_SIM_FORMING=100 CLUSTER_SIM_OUTAGES_SECONDS=600 tests/run.sh --again unit simulation
+  [[ $seed == fixed ]] || export PROPTEST_RNG_SEED=$seed CLUSTER_SIM_SEED=$seed CLUSTER_SIM_OUTAGES_SECONDS=600
+  EAGLEDB_ALL=1 CLUSTER_SIM_SEEDS=100 CLUSTER_SIM_MOVES=300 CLUSTER_SIM_LOSSLESS=100 CLUSTER_SIM_SEATS=100 CLUSTER_SIM_FORMING=100 \
+    tests/run.sh --again unit simulation
 }
 
 part_cases() {
-  set_all SECONDS "${NIGHTLY_SECONDS:-120}"
+  [[ $seed == fixed ]] || set_all SECONDS "${NIGHTLY_SECONDS:-120}"
   EAGLEDB_ALL=1 tests/run.sh --again integration
 }
 
@@ -104,7 +105,7 @@ for part; do
 done
 
 echo "NIGHTLY_SEED=$seed"
-set_all SEED "$seed"
+[[ $seed == fixed ]] || set_all SEED "$seed"
 mkdir -p "$target/nightly"
 failed=()
 for part; do

@@ -25,6 +25,9 @@ jobs:
   nightly:
     needs: settings
     uses: ./.github/workflows/nightly.yml
+    # New seeds find rare faults by chance, in old code too. That search belongs to the nights before a release.
+    with:
+      seed: fixed
 
   build:
     needs: settings
