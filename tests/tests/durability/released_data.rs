@@ -42,7 +42,9 @@ fn a_released_pool_is_served() {
     for recording in all_but(&[]) {
         println!("opening {}", recording.name);
         // The backlog keeps its size. A backlog that is replaced would leave many free frames.
-        let mut server = preset::eagledb().option("pool-log-size", "16mb").settle();
+        let launch = preset::eagledb().option("pool-log-size", "16mb");
+        // Each worker has a log in the pool, whose frames have no checksums.
+        let mut server = launch.option("worker-threads", "2").settle();
         recording.unpack(server.dir(), &["eagle.pool"]);
         server.start();
         read_change_and_kill(&recording, &mut server);
