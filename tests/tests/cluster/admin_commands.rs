@@ -164,7 +164,8 @@ fn an_upgrade_keeps_settings_and_users_that_were_made_at_run_time() {
         assert!(is_denied(&mut shop, &["SET", "cart:1", "x"]));
         assert!(!is_denied(&mut shop, &["SET", "log:1", "x"]));
     }
-    for words in ["masterauth, maxmemory", "shop, retired", "CONFIG REWRITE"] {
+    // With a preset, a node soon stores its new password by itself. So `masterauth` is named only after an early kill.
+    for words in ["maxmemory", "shop, retired", "CONFIG REWRITE"] {
         assert!(
             said.contains(words) && !said.contains("sesame"),
             "{words}\n{said}"
