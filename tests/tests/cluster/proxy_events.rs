@@ -258,6 +258,8 @@ fn a_key_that_expires_while_its_slot_is_handed_over_expires_once() {
     moves::begin(&mut source, (slot, slot), &cluster.id(1)).assert_ok();
     moves::wait_state(&cluster.nodes[1], "failover-granted");
     must(&mut source, "DEBUG SET-ACTIVE-EXPIRE 1").assert_ok();
+    // With lossless failover, this read would wait until the slot's owner is decided.
+    must(&mut source, "CLIENT LOSSLESS OFF").assert_ok();
     assert!(must(&mut source, "GET {shop}end").is_nil());
     must(&mut source, "PSETEX {bar}end 1 v").assert_ok();
     assert_eq!(
