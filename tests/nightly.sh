@@ -38,7 +38,8 @@ part_quick() {
   local status=0
   cargo clippy --workspace --no-default-features --bin eagledb --test commands --locked -- -D warnings || status=1
   RUSTDOCFLAGS='-D warnings' cargo doc --workspace --lib --example figures --no-deps --locked --keep-going || status=1
-  EAGLEDB_OPENSSL=no tests/run.sh --again && return $status
+  # This build skips the tests of TLS, and with CI=true a skipped test fails.
+  CI=false EAGLEDB_OPENSSL=no tests/run.sh --again && return $status
 }
 
 part_models() {
