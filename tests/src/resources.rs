@@ -22,6 +22,16 @@ pub fn limitable() -> Launch {
     launch.under(&as_limited_user())
 }
 
+/// Lets the server start threads only until its user has `count`. Returns `None` without root, because this user may have that many already.
+pub fn with_threads_max(launch: Launch, count: usize) -> Option<Launch> {
+    if !geteuid().is_root() {
+        skip("only root may start a server as another user");
+        return None;
+    }
+    let limit = format!("--nproc={count}");
+    Some(launch.under(&[as_limited_user(), vec!["prlimit", &limit]].concat()))
+}
+
 fn set_limit(server: &Server, name: &str, limit: Option<u64>) {
     let limit = limit.map_or("unlimited".to_owned(), |limit| limit.to_string());
     let limit = format!("--{name}={limit}:");

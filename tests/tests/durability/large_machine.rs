@@ -7,6 +7,7 @@ use eagledb_tests::filling::{call, fill_up, for_each, string};
 use eagledb_tests::monitoring::Watched;
 use eagledb_tests::released::Recording;
 use eagledb_tests::replicas::{assert_same, digest, follow, number, wait_online};
+use eagledb_tests::resources::with_threads_max;
 use eagledb_tests::server::check_pool;
 use eagledb_tests::{Launch, Server, wait_until};
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, prlimit};
@@ -321,11 +322,13 @@ fn a_lack_of_descriptors_is_a_finding() {
 
 #[test]
 fn a_worker_that_cannot_start_ends_the_server_with_an_error() {
-    // The stacks of all workers would take 16 GiB of addresses.
     let launch = with_threads(1024)
         .option("pool-size", "64mb")
         .option("maxclients", "10");
-    let mut server = launch.under(&["prlimit", "--as=4000000000"]).settle();
+    let Some(launch) = with_threads_max(launch, 800) else {
+        return;
+    };
+    let mut server = launch.settle();
     server.spawn();
     assert_eq!(server.wait_exit().code(), Some(1));
     assert!(
