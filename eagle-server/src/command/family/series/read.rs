@@ -92,5 +92,10 @@ impl Wait {
 /// Whether a missing key may have left by MIGRATE. Its client then waits for the slot's new owner, as in XREAD.
 fn is_migrating(cx: &Context<'_>, key: &[u8]) -> bool {
     let topology = cx.node.cluster.as_ref().map(|cluster| cluster.topology());
-    topology.is_some_and(|topology| topology.migrating_to(key_slot(key)).is_some())
+    let slot = key_slot(key);
+    topology.is_some_and(|topology| {
+        // A waiter may be served only after the migration has ended.
+        let has_left = topology.my_primary().is_none() && !topology.is_mine(slot);
+        has_left || topology.migrating_to(slot).is_some()
+    })
 }
