@@ -334,27 +334,33 @@ fn a_read_waits_through_any_node() {
     }
 }
 
+/// The second round has a transaction, so that the reader is woken only after the slot has left.
 #[test]
 fn a_read_follows_a_series_that_leaves_by_migrate() {
-    let pair = Pair::of([Launch::eagledb(), Launch::eagledb()]);
-    let (mut source, nodes) = (pair.client(0), &pair.0.nodes);
-    must_run(&mut source, "TS.ADD {b}t 1 1");
-    let mut reader = begin(&nodes[0], "TS.READ {b}t 0 BLOCK 0 2");
-    wait_until("the read blocks", PATIENCE, || {
-        source.info("blocked_clients") == "1"
-    });
-    let ids = [0, 1].map(|node| pair.at(node, "CLUSTER MYID").text());
-    for (node, line) in [
-        (1, format!("CLUSTER SETSLOT {SLOT} IMPORTING {}", ids[0])),
-        (0, format!("CLUSTER SETSLOT {SLOT} MIGRATING {}", ids[1])),
-        (
-            0,
-            format!("MIGRATE 127.0.0.1 {} {{b}}t 0 60000", nodes[1].port()),
-        ),
-        (1, format!("CLUSTER SETSLOT {SLOT} NODE {}", ids[1])),
-    ] {
-        pair.at(node, &line).assert_ok();
+    for is_transaction in [false, true] {
+        let pair = Pair::of([Launch::eagledb(), Launch::eagledb()]);
+        let (mut source, nodes) = (pair.client(0), &pair.0.nodes);
+        must_run(&mut source, "TS.ADD {b}t 1 1");
+        let mut reader = begin(&nodes[0], "TS.READ {b}t 0 BLOCK 0 2");
+        wait_until("the read blocks", PATIENCE, || {
+            source.info("blocked_clients") == "1"
+        });
+        let ids = [0, 1].map(|node| pair.at(node, "CLUSTER MYID").text());
+        let set_slot =
+            |how: &str, node: usize| format!("CLUSTER SETSLOT {SLOT} {how} {}", ids[node]);
+        pair.at(1, &set_slot("IMPORTING", 0)).assert_ok();
+        pair.at(0, &set_slot("MIGRATING", 1)).assert_ok();
+        let migrate = format!("MIGRATE 127.0.0.1 {} {{b}}t 0 60000", nodes[1].port());
+        if is_transaction {
+            for line in ["MULTI", &migrate, &set_slot("NODE", 1)] {
+                must_run(&mut source, line);
+            }
+            assert_eq!(format!("{:?}", must(&mut source, "EXEC")), "[+OK, +OK]");
+        } else {
+            pair.at(0, &migrate).assert_ok();
+        }
+        pair.at(1, &set_slot("NODE", 1)).assert_ok();
+        let reply = reader.receive().unwrap().expect_error();
+        assert!(reply.starts_with("MOVED"), "{reply}");
     }
-    let reply = reader.receive().unwrap().expect_error();
-    assert!(reply.starts_with("MOVED"), "{reply}");
 }
