@@ -196,6 +196,33 @@ fn a_command_that_shares_a_user_shares_its_roles() {
 }
 
 #[test]
+fn a_command_that_shares_a_user_gives_no_rights_to_the_users_of_other_nodes() {
+    let texts = [
+        "role own ~* +get +set\nrole same ~* +del\n",
+        "role own ~* +get\nrole same ~* +del\nuser bob on nopass role=own,same\n",
+        "",
+    ];
+    let cluster = Cluster::create(texts.map(sharing_node).into());
+    let nodes = &cluster.nodes;
+    wait_shared(nodes);
+    let refusal = run(&nodes[0], "ACL SETUSER ann on nopass role=same,own");
+    let error = refusal.expect_error();
+    assert!(
+        error.contains("'own'") && error.contains("'bob'") && error.contains(&cluster.id(1)),
+        "{error}"
+    );
+    assert_eq!(listed(&nodes[0], "ann"), "");
+    run(&nodes[0], "ACL SETUSER ann on nopass role=same").assert_ok();
+    run(&nodes[1], "ACL SETROLE own").assert_ok();
+    wait_until("the role to arrive", LONG, || {
+        let reply = run(&nodes[0], "ACL SETUSER ann role=own");
+        reply.error().is_none()
+    });
+    assert!(may(&nodes[0], "ann", "GET k") && !may(&nodes[0], "ann", "SET k v"));
+    assert!(!may(&nodes[1], "bob", "SET k v"));
+}
+
+#[test]
 fn a_role_that_is_deleted_while_it_is_given_stays_visible_and_is_reported() {
     let mut cluster = Cluster::create(vec![sharing_node(""); 3]);
     let nodes = &mut cluster.nodes;

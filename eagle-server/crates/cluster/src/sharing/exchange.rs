@@ -6,7 +6,7 @@
 //! by which nodes agree on that secret.
 
 use super::edits::Edits;
-use super::holders::Holders;
+use super::holders::{Holder, Holders};
 use super::{Catalogue, Change, Contact, Key, Kind, RETRY_PAUSE, Spread, Subject, file, wire};
 use crate::state::{Direction, LinkId};
 use crate::{Cluster, NodeId};
@@ -119,13 +119,13 @@ impl State {
         self.unapplied.extend(users.map(|(key, _)| key.clone()));
     }
 
-    /// Takes note of this node's users and their roles, in pairs.
-    pub fn set_holders(&mut self, pairs: impl Iterator<Item = [Bytes; 2]>) {
-        self.holders.set_own(pairs, self.spread.catalogue());
+    /// Takes note of this node's users and their roles.
+    pub fn set_holders(&mut self, holders: impl Iterator<Item = Holder>) {
+        self.holders.set_own(holders, self.spread.catalogue());
     }
 
     /// The users that only other nodes have, each with one of its roles. A node counts for as long as its status does.
-    pub fn holders_elsewhere(&self) -> impl Iterator<Item = (NodeId, [Bytes; 2])> {
+    pub fn holders_elsewhere(&self) -> impl Iterator<Item = (NodeId, Holder)> {
         let all = self.holders.of_peers(self.catalogue());
         all.filter(|(id, _)| self.peers.contains_key(id))
     }

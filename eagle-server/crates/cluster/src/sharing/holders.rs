@@ -1,14 +1,29 @@
-//! Which roles the users hold that are not shared. Each node tells the others, so that none deletes a role that is in use.
+//! Which roles the users hold that are not shared. Each node tells the others, so that none deletes or replaces a role that is in use.
 
 use super::{Catalogue, Kind, wire};
 use crate::NodeId;
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use xxhash_rust::xxh3::xxh3_128;
 
 /// A node tells no further holders after this many bytes.
 const BYTES_MAX: usize = 1 << 20;
 
-/// Lists of holders. Each is a sequence of texts: a user, one of its roles, and so on.
+/// A user with one of its roles.
+pub struct Holder {
+    pub user: Bytes,
+    pub role: Bytes,
+    /// The [digest](Holder::digest_of) of the role's rules at the user's node. It is empty if that node lacks the role.
+    pub digest: Bytes,
+}
+
+impl Holder {
+    pub fn digest_of(rules: &[u8]) -> Bytes {
+        Bytes::copy_from_slice(&xxh3_128(rules).to_le_bytes())
+    }
+}
+
+/// Lists of holders. Each is a sequence of texts: the three fields of each [`Holder`].
 #[derive(Default)]
 pub(super) struct Holders {
     pub own: Vec<u8>,
@@ -16,28 +31,32 @@ pub(super) struct Holders {
 }
 
 impl Holders {
-    pub fn set_own(&mut self, pairs: impl Iterator<Item = [Bytes; 2]>, shared: &Catalogue) {
+    pub fn set_own(&mut self, holders: impl Iterator<Item = Holder>, shared: &Catalogue) {
         self.own.clear();
-        for pair in pairs.filter(|[user, _]| !is_shared(user, shared)) {
+        for holder in holders.filter(|it| !is_shared(&it.user, shared)) {
             if self.own.len() > BYTES_MAX {
                 break;
             }
-            pair.iter().for_each(|it| wire::put_text(&mut self.own, it));
+            for text in [holder.user, holder.role, holder.digest] {
+                wire::put_text(&mut self.own, &text);
+            }
         }
     }
 
     /// The users of other nodes with their roles. A user that has been shared since its node has told of it is left out.
-    pub fn of_peers(&self, shared: &Catalogue) -> impl Iterator<Item = (NodeId, [Bytes; 2])> {
+    pub fn of_peers(&self, shared: &Catalogue) -> impl Iterator<Item = (NodeId, Holder)> {
         let all = self.peers.iter().flat_map(|(id, list)| {
             let mut rest = &list[..];
             std::iter::from_fn(move || {
-                Some((
-                    *id,
-                    [wire::take_text(&mut rest)?, wire::take_text(&mut rest)?],
-                ))
+                let holder = Holder {
+                    user: wire::take_text(&mut rest)?,
+                    role: wire::take_text(&mut rest)?,
+                    digest: wire::take_text(&mut rest)?,
+                };
+                Some((*id, holder))
             })
         });
-        all.filter(|(_, [user, _])| !is_shared(user, shared))
+        all.filter(|(_, holder)| !is_shared(&holder.user, shared))
     }
 }
 

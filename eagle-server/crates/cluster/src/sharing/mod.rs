@@ -19,6 +19,7 @@ pub(crate) mod wire;
 pub use catalogue::{Catalogue, Entry, Key, Kind, Version};
 pub(crate) use exchange::Sharing;
 pub use exchange::{Report, State, Topics, exchange, lock};
+pub use holders::Holder;
 pub use keyring::{Keyring, Peer};
 pub use passwords::Passwords;
 pub use spread::{Change, Contact, RETRY_PAUSE, Spread, Subject};

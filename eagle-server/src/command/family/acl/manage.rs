@@ -83,7 +83,7 @@ pub(super) fn set_shared_user(
     cx.session.closing |= apply_values(cx.node, &mut recorder.state, own);
     let rules = acl.preview(name, rules, new_users_hear_all(cx));
     let rules = rules.map_err(refused)?;
-    let mut changes = unshared_roles(cx.node, &recorder.state, &rules);
+    let mut changes = unshared_roles(cx.node, &recorder.state, &rules).map_err(refused)?;
     changes.push((key_of(name), Some(rules.into())));
     recorder.record(changes)?;
     cx.session.closing |= apply_values(cx.node, &mut recorder.state, own);

@@ -76,14 +76,14 @@ fn delrole(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         }
         let asked = BTreeSet::from_iter(names.iter().copied());
         let held =
-            (recorder.state.holders_elsewhere()).find(|(_, [_, role])| asked.contains(&role[..]));
-        if let Some((id, [user, role])) = held {
+            (recorder.state.holders_elsewhere()).find(|(_, it)| asked.contains(&it.role[..]));
+        if let Some((id, holder)) = held {
             let tail = format!("' of the node {id}. Remove it from that user first.");
             let parts: [&[u8]; 5] = [
                 b"ERR Role '",
-                &role,
+                &holder.role,
                 b"' is assigned to the user '",
-                &user,
+                &holder.user,
                 tail.as_bytes(),
             ];
             return Err(CommandError::quoting(&parts));
