@@ -362,6 +362,29 @@ fn a_replica_that_missed_writes_is_not_elected_until_it_takes_over_by_force() {
     assert!(nodes[REPLICA].log().contains("taking over by force"));
 }
 
+/// The primary cannot know whether it was replaced while it was down.
+#[test]
+fn a_primary_without_a_term_runs_no_write_of_a_connection_that_is_not_covered() {
+    let mut nodes = shard_with_witness("on-request");
+    serve(&nodes[PRIMARY], &["SET", "key", "old"]);
+    let signal_others = |nodes: &[Server], signal| {
+        nodes[REPLICA].signal(signal);
+        nodes[WITNESS].signal(signal);
+    };
+    let no_failover = ["CONFIG", "SET", "cluster-replica-no-failover", "yes"];
+    nodes[REPLICA].client().call(&no_failover).assert_ok();
+    signal_others(&nodes, Signal::STOP);
+    nodes[PRIMARY].kill9();
+    nodes[PRIMARY].start();
+    let mut client = nodes[PRIMARY].client();
+    wait_until("the refusal to name the voters", LONG, || {
+        let reply = client.call(&["SET", "key", "new"]);
+        reply.expect_error().contains("majority of the voters")
+    });
+    signal_others(&nodes, Signal::CONT);
+    assert_eq!(served(&nodes[PRIMARY], &["GET", "key"]).text(), "old");
+}
+
 #[test]
 fn a_primary_that_has_lost_its_data_hands_over_to_its_replica() {
     let mut nodes = shard_with_witness("yes");

@@ -19,12 +19,17 @@ pub(super) fn admit(
 ) -> Result<(), Stop> {
     // A node that sends keys by MIGRATE may act for a client that wants it.
     let choice = lossless_choice(session).or(request.has(Flags::ASKING).then_some(true));
-    if !shows_data(session, request) || !is_lossless(batch.thread, choice, &session.user) {
+    if !shows_data(session, request) {
         return Ok(());
     }
     let (gate, node) = (&batch.thread.lossless, &batch.thread.node);
+    let is_covered = is_lossless(batch.thread, choice, &session.user);
     let ticket = gate.ticket();
-    match gate.admit(|| request.only_slot()) {
+    let admission = match is_covered {
+        true => gate.admit(|| request.only_slot()),
+        false => gate.admit_uncovered(),
+    };
+    match admission {
         Admission::Refuse(reason) => {
             sentinel::send_away(node, &session.info);
             return Err(Stop::Refuse(CommandError::owned(format!(
@@ -32,6 +37,7 @@ pub(super) fn admit(
             ))));
         }
         Admission::Wait => return Err(Stop::Wait(routing::WAIT)),
+        Admission::Run if !is_covered => return Ok(()),
         // The cluster has changed this node's role, and the data have not followed yet.
         Admission::Run if node.following.is_recast() => return Err(Stop::Wait(routing::WAIT)),
         Admission::Run => {}

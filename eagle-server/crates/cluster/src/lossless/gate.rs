@@ -184,6 +184,19 @@ impl Gate {
         }
     }
 
+    /// Whether a request may run whose connection is not covered. See [`Verdict::holds_uncovered`].
+    #[inline]
+    pub fn admit_uncovered(&self) -> Admission {
+        if !self.is_troubled.load(SeqCst) {
+            return Admission::Run;
+        }
+        let verdict = &self.inner.lock().verdict;
+        match verdict.holds_uncovered {
+            true => (verdict.refusal.clone()).map_or(Admission::Wait, Admission::Refuse),
+            false => Admission::Run,
+        }
+    }
+
     /// Whether a reply may leave. `position` is the end of the stream after the reply was made. `now_ms` reads the clock.
     #[inline]
     pub fn confirm(

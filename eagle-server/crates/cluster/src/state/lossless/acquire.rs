@@ -252,7 +252,7 @@ impl ClusterState {
     }
 
     /// The voter that keeps a shard from turning lossless failover on.
-    fn blocking_voter(&self) -> Option<String> {
+    pub(super) fn blocking_voter(&self) -> Option<String> {
         let is_new = self
             .own_record()
             .is_none_or(|record| record.members.is_empty());

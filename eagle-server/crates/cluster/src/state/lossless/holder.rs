@@ -450,6 +450,10 @@ impl ClusterState {
             refusal: (is_unfit || stalled_ms >= PATIENCE_MS)
                 .then(|| self.reason_not_to_serve())
                 .or_else(|| self.doubts_own_data().then(|| COMPARES.to_owned())),
+            // Writes after a known loss do not count (`as_compared`). A shard that a voter blocks has never had a term.
+            holds_uncovered: self.held_term().is_none()
+                && self.lossless.comparison.lost_at.is_none()
+                && self.blocking_voter().is_none(),
             gives_up: is_unfit || stalled_ms >= PATIENCE_MS + self.config.node_timeout_ms,
             unsettled,
         };

@@ -46,6 +46,8 @@ enum Mishap {
 struct Run {
     world: World,
     is_lossless: bool,
+    /// Whether a client writes that lossless failover does not cover.
+    has_uncovered_client: bool,
     files: Files,
     /// The data of each host, by the host's index. The hosts of the tested shard have the lowest indexes. The other hosts only vote.
     stores: Vec<Store>,
@@ -114,6 +116,8 @@ impl Run {
         Run {
             world,
             is_lossless,
+            // Not drawn, so that the seeds of `rare_outages_end_with_the_best_copy_too` keep their histories.
+            has_uncovered_client: is_lossless && seed % 6 == 5,
             files,
             stores: (0..copies).map(|_| Store::default()).collect(),
             writes: Vec::new(),

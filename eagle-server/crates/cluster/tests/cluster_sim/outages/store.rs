@@ -288,16 +288,19 @@ impl Run {
         {
             return;
         }
-        let is_admitted = self.running(host).is_some_and(|state| state.is_ok())
-            && self.owns_slot(host)
-            && gate.admit(|| Some(0)) == Admission::Run;
+        let serves = self.running(host).is_some_and(|state| state.is_ok()) && self.owns_slot(host);
+        let is_admitted = serves && gate.admit(|| Some(0)) == Admission::Run;
+        let is_uncovered = self.has_uncovered_client
+            && serves
+            && !is_admitted
+            && gate.admit_uncovered() == Admission::Run;
         let is_expiry = store.data.last_write.is_some()
             && self
                 .running(host)
                 .is_some_and(|state| !state.may_lack_writes())
             && self.world.rng.random_bool(0.02);
         let is_ping = !is_expiry && self.world.rng.random_bool(0.3);
-        if !is_admitted && !is_expiry {
+        if !is_admitted && !is_expiry && !is_uncovered {
             return;
         }
         let store = &mut self.stores[host];
@@ -312,7 +315,7 @@ impl Run {
             is_acknowledged: false,
             is_excused: false,
         });
-        if !is_expiry {
+        if !is_expiry && !is_uncovered {
             store.replies.push((write, gate.ticket(), position.end()));
         }
     }
