@@ -85,6 +85,10 @@ fn checks_for_clients_do_not_hold_for_a_primary() {
             "DEBUG REPLICATE SET a 1 IFNE x IFNE y",
             "DEBUG REPLICATE SET b 2 IFNE x NX PXAT 4102444800000",
             "DEBUG REPLICATE SET c 3 IFNE",
+            // From `SET d 4 IFEQ get GET KEEPTTL` and `SET e 5 IFNE get IFNE y GET`.
+            "DEBUG REPLICATE SET d get PXAT 4102444800000",
+            "DEBUG REPLICATE SET d 4 IFEQ KEEPTTL",
+            "DEBUG REPLICATE SET e 5 IFNE IFNE y",
         ],
     );
     wait_counted(&mut client);
@@ -93,10 +97,12 @@ fn checks_for_clients_do_not_hold_for_a_primary() {
         assert_eq!(call(&mut ours, line), call(&mut client, line), "{line}");
     }
     assert_eq!(call(&mut ours, "LINDEX cut 1").text(), "c");
-    for (key, value) in [("a", "1"), ("b", "2"), ("c", "3")] {
+    for (key, value) in [("a", "1"), ("b", "2"), ("c", "3"), ("d", "4"), ("e", "5")] {
         assert_eq!(ours.call(&["GET", key]).text(), value);
     }
-    assert_eq!(call(&mut ours, "EXPIRETIME b").int(), 4_102_444_800);
+    for key in ["b", "d"] {
+        assert_eq!(ours.call(&["EXPIRETIME", key]).int(), 4_102_444_800);
+    }
     let times = call(&mut ours, "HPEXPIRETIME h FIELDS 2 f g");
     let times: Vec<i64> = times.items().iter().map(|time| time.int()).collect();
     assert_eq!(times, [4_102_444_800_000, 4_102_444_802_000]);

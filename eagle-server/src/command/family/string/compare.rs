@@ -69,6 +69,10 @@ impl<'a> Comparison<'a> {
         Ok(None)
     }
 
+    pub fn operand(&self) -> &'a [u8] {
+        self.operand
+    }
+
     /// Returns whether the condition holds for the string at `key`.
     pub fn holds_at(&self, cx: &Context<'_>, key: &[u8]) -> Result<bool, CommandError> {
         let held = cx

@@ -93,6 +93,12 @@ impl<'a> Lifetime<'a> {
     }
 }
 
+/// Whether `word` may follow a condition in a SET that Redis 8.8 replicates.
+fn is_option(word: &[u8]) -> bool {
+    let is_word = |option: &&str| word.eq_ignore_ascii_case(option.as_bytes());
+    ["KEEPTTL", "NX", "XX"].iter().any(is_word) || Comparison::is_keyword(word)
+}
+
 /// The options of SET and MSETEX.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SetOptions<'a> {
@@ -141,13 +147,25 @@ impl<'a> SetOptions<'a> {
         while !args.is_empty() {
             if Comparison::is_keyword(args.rest()[0]) {
                 args.word()?;
-                args.word().ok();
+                if (args.rest().first()).is_some_and(|operand| !is_option(operand)) {
+                    args.word()?;
+                }
             } else if !options.accept_common(&mut args)? {
                 return Err(errors::SYNTAX);
             }
             options.condition = Condition::Always;
         }
         Ok(options)
+    }
+
+    /// Whether a SET that another server has run has lost the operand of its condition, so that the next option was taken for it.
+    /// The condition has held at that server, so a failure here shows the loss.
+    #[inline]
+    pub fn has_lost_operand(&self, cx: &Context<'_>, key: &[u8]) -> bool {
+        matches!(self.condition, Condition::If(comparison)
+            if cx.origin().has_run_before()
+                && is_option(comparison.operand())
+                && comparison.holds_at(cx, key).is_ok_and(|holds| !holds))
     }
 
     /// Parses the options of MSETEX.

@@ -69,6 +69,9 @@ fn set(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, value) = (args.word()?, args.word()?);
     let options = match SetOptions::parse(args) {
         Err(_) if cx.origin().has_run_before() => SetOptions::parse_without_conditions(args),
+        Ok(options) if options.has_lost_operand(cx, key) => {
+            SetOptions::parse_without_conditions(args)
+        }
         parsed => parsed,
     }?;
     let ttl = options.ttl(cx)?;
