@@ -89,6 +89,11 @@ fn checks_for_clients_do_not_hold_for_a_primary() {
             "DEBUG REPLICATE SET d get PXAT 4102444800000",
             "DEBUG REPLICATE SET d 4 IFEQ KEEPTTL",
             "DEBUG REPLICATE SET e 5 IFNE IFNE y",
+            // Here the word is the operand.
+            "DEBUG REPLICATE SET f KEEPTTL PXAT 4102444800000",
+            "DEBUG REPLICATE SET f 6 IFEQ KEEPTTL XX",
+            "DEBUG REPLICATE SET i KEEPTTL PXAT 4102444800000",
+            "DEBUG REPLICATE SET i 7 IFEQ IFEQ KEEPTTL",
         ],
     );
     wait_counted(&mut client);
@@ -99,6 +104,9 @@ fn checks_for_clients_do_not_hold_for_a_primary() {
     assert_eq!(call(&mut ours, "LINDEX cut 1").text(), "c");
     for (key, value) in [("a", "1"), ("b", "2"), ("c", "3"), ("d", "4"), ("e", "5")] {
         assert_eq!(ours.call(&["GET", key]).text(), value);
+    }
+    for key in ["f", "i"] {
+        assert_eq!(ours.call(&["EXPIRETIME", key]).int(), -1);
     }
     for key in ["b", "d"] {
         assert_eq!(ours.call(&["EXPIRETIME", key]).int(), 4_102_444_800);

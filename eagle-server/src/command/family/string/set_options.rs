@@ -141,15 +141,25 @@ impl<'a> SetOptions<'a> {
 
     /// Parses the options of a SET that another server has run, so its conditions have held. Redis 8.8 replicates SET with several
     /// conditions. It also removes each word `GET`, even if that word is the operand of a condition.
+    ///
+    /// `KEEPTTL` after a condition counts as its operand, unless `has_lost_operand`. An expiry time that is kept wrongly would delete the key.
     #[cold]
-    pub fn parse_without_conditions(mut args: Args<'a>) -> Result<SetOptions<'a>, CommandError> {
+    pub fn parse_without_conditions(
+        mut args: Args<'a>,
+        mut has_lost_operand: bool,
+    ) -> Result<SetOptions<'a>, CommandError> {
         let mut options = SetOptions::default();
         while !args.is_empty() {
             if Comparison::is_keyword(args.rest()[0]) {
                 args.word()?;
-                if (args.rest().first()).is_some_and(|operand| !is_option(operand)) {
+                let is_next_option = |word: &[u8]| {
+                    Comparison::is_keyword(word) || has_lost_operand && is_option(word)
+                };
+                if (args.rest().first()).is_some_and(|word| !is_next_option(word)) {
                     args.word()?;
                 }
+                // Only the first condition is known to have failed.
+                has_lost_operand = false;
             } else if !options.accept_common(&mut args)? {
                 return Err(errors::SYNTAX);
             }

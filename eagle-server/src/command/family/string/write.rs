@@ -68,9 +68,9 @@ fn set_keys(argv: &[&[u8]]) -> KeyRefs {
 fn set(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, value) = (args.word()?, args.word()?);
     let options = match SetOptions::parse(args) {
-        Err(_) if cx.origin().has_run_before() => SetOptions::parse_without_conditions(args),
+        Err(_) if cx.origin().has_run_before() => SetOptions::parse_without_conditions(args, false),
         Ok(options) if options.has_lost_operand(cx, key) => {
-            SetOptions::parse_without_conditions(args)
+            SetOptions::parse_without_conditions(args, true)
         }
         parsed => parsed,
     }?;
