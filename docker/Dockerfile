@@ -5,7 +5,7 @@
 # Where no images can be pulled, docker/base-from-debian.sh makes the stages' bases from Debian
 # packages and builds this file on them.
 ARG DEBIAN_IMAGE=debian:bookworm-slim
-ARG RUST_IMAGE=rust:1.95-bookworm
+ARG RUST_IMAGE=rust:1.100-bookworm
 # The stage or image the binary is taken from, at /usr/local/bin/eagledb, with its licences in /usr/share/doc/eagledb.
 ARG BINARY_IMAGE=build
 

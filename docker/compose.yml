@@ -58,7 +58,7 @@ services:
       target: runtime
       args:
         DEBIAN_IMAGE: ${DEBIAN_IMAGE:-debian:bookworm-slim}
-        RUST_IMAGE: ${RUST_IMAGE:-rust:1.95-bookworm}
+        RUST_IMAGE: ${RUST_IMAGE:-rust:1.100-bookworm}
         BUILD: ${EAGLEDB_BUILD:-release}
         EAGLEDB_COMMIT: ${EAGLEDB_COMMIT:-}
         BINARY_IMAGE: ${BINARY_IMAGE:-build}

@@ -21,7 +21,7 @@ case $(uname -sm) in
   'Linux x86_64' | 'Linux aarch64') ;;
   *) fail "EagleDB needs Linux on x86-64 or 64-bit ARM, and this is $(uname -sm). Use a container or a virtual machine." ;;
 esac
-command -v cargo >/dev/null || echo "cargo is not on the PATH. Install Rust 1.95 or newer, for example by rustup." >&2
+command -v cargo >/dev/null || echo "cargo is not on the PATH. Install Rust 1.100 or newer, for example by rustup." >&2
 
 # By their names in Debian.
 missing=()

@@ -19,7 +19,7 @@ jobs:
     timeout-minutes: 90
     # The reference servers come from Debian. Some tests mount loop devices and make network namespaces.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --volume /dev:/dev
     steps:
       - uses: actions/checkout@v4

@@ -26,7 +26,7 @@ jobs:
     timeout-minutes: 350
     # As in ci.yml.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --volume /dev:/dev
     steps:
       - uses: actions/checkout@v4

@@ -35,7 +35,7 @@ jobs:
     timeout-minutes: 300
     # The binaries need at least this container's C library. debootstrap mounts file systems.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4

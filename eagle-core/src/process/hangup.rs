@@ -23,7 +23,7 @@ fn with_events(sockets: &[RawFd], gone: libc::c_short) -> Vec<usize> {
         events: libc::POLLRDHUP,
         revents: 0,
     };
-    let mut looks: SmallVec<[libc::pollfd; 8]> = sockets.iter().map(look).collect();
+    let mut looks: SmallVec<libc::pollfd, 8> = sockets.iter().map(look).collect();
     // SAFETY: the pointer and the length are those of the vector, which outlives the call. The call reads nothing else, writes
     // to `revents` only, and returns at once; a number that is no open file is told in `revents`.
     let ready = unsafe { libc::poll(looks.as_mut_ptr(), looks.len() as libc::nfds_t, 0) };

@@ -90,7 +90,7 @@ impl Registry {
     /// The indexes of all databases that cover `key`.
     pub fn covering(&self, key: &[u8]) -> impl Iterator<Item = &Arc<Live>> + use<'_> {
         let prefixes = self.prefix_lengths.keys().map_while(|len| key.get(..*len));
-        let mut ids: SmallVec<[u64; 4]> = prefixes
+        let mut ids: SmallVec<u64, 4> = prefixes
             .flat_map(|prefix| self.by_prefix.of(prefix))
             .copied()
             .collect();

@@ -160,7 +160,7 @@ impl<'s> Source<'s> {
 struct Found<'a> {
     expiry: Option<u64>,
     field_expiry: Option<u64>,
-    fields: SmallVec<[(&'a [u8], &'a [u8]); 16]>,
+    fields: SmallVec<(&'a [u8], &'a [u8]), 16>,
     json: Option<StoredJson<'a>>,
 }
 

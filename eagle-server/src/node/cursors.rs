@@ -40,7 +40,7 @@ pub(crate) struct Opener {
     pub command: usize,
     /// The names of the command and of the index. Rules see no further words of a query.
     pub words: [Vec<u8>; 2],
-    pub databases: SmallVec<[DatabaseUse; 2]>,
+    pub databases: SmallVec<DatabaseUse, 2>,
     /// The patterns of the keys that the query could read; `None` for all keys.
     pub patterns: Option<Vec<Vec<u8>>>,
 }

@@ -221,7 +221,7 @@ pub struct Session {
     pub behind_reply: Vec<Bytes>,
     /// Positions of secret arguments in the request being run. Logs show a placeholder for them, and the bytes are
     /// wiped from the read buffer.
-    redacted: SmallVec<[usize; 2]>,
+    redacted: SmallVec<usize, 2>,
     /// An inner command (of a script or transaction) had secret arguments, or a queued one may have had some.
     held_secrets: bool,
 }
@@ -368,13 +368,13 @@ impl Session {
     }
 
     /// Starts or ends an inner command, which has secret arguments of its own. Returns the positions marked so far.
-    pub fn take_redacted(&mut self) -> SmallVec<[usize; 2]> {
+    pub fn take_redacted(&mut self) -> SmallVec<usize, 2> {
         self.held_secrets |= !self.redacted.is_empty();
         std::mem::take(&mut self.redacted)
     }
 
     /// Returns to the outer command, whose positions are given back.
-    pub fn put_redacted(&mut self, positions: SmallVec<[usize; 2]>) {
+    pub fn put_redacted(&mut self, positions: SmallVec<usize, 2>) {
         self.redacted = positions;
     }
 

@@ -44,8 +44,8 @@ const INLINE_BYTES: usize = 24;
 #[derive(Default)]
 pub(crate) struct Queue {
     /// The index of each command in the command table, and the number of its words.
-    commands: SmallVec<[(usize, usize); 8]>,
-    words: Vec<SmallVec<[u8; INLINE_BYTES]>>,
+    commands: SmallVec<(usize, usize), 8>,
+    words: Vec<SmallVec<u8, INLINE_BYTES>>,
     /// Some words may hold passwords: wipe all on drop.
     has_secrets: bool,
 }
@@ -77,7 +77,7 @@ impl Queue {
         self.has_secrets |= has_secrets;
         self.words.extend(argv.iter().map(|word| {
             if !has_secrets {
-                return SmallVec::from_slice(word);
+                return SmallVec::from_slice_copy(word);
             }
             // When the list grows, it leaves a copy of each inline word behind.
             let mut apart = SmallVec::with_capacity(word.len().max(INLINE_BYTES + 1));

@@ -312,7 +312,7 @@ pub(crate) fn tell_to_flush(client: &ClientInfo, to: &Delivery<'_>) {
 }
 
 /// Those of `keys` that a client may hear of, by the names that it knows. `None` if that changes nothing.
-fn as_seen_by<'k>(client: &ClientInfo, keys: &[&'k [u8]]) -> Option<SmallVec<[&'k [u8]; 4]>> {
+fn as_seen_by<'k>(client: &ClientInfo, keys: &[&'k [u8]]) -> Option<SmallVec<&'k [u8], 4>> {
     let namespace = client.subscriptions.event_scope().namespace;
     // In the default mode, the client has named the keys itself.
     let is_broadcast = client.caching.flags().has(CachingFlags::BCAST);

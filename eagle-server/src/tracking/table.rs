@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 const SHARDS: usize = 64;
 
 /// Ids of clients, ascending.
-type Ids = SmallVec<[u64; 2]>;
+type Ids = SmallVec<u64, 2>;
 
 /// The keys of one shard. They are numbered, so that a random key can be removed without a search.
 type Shard = IndexMap<Box<[u8]>, Ids, DefaultHashBuilder>;
@@ -58,7 +58,7 @@ impl Table {
             }
             return;
         }
-        shard.insert(key.into(), SmallVec::from_slice(&[id]));
+        shard.insert(key.into(), SmallVec::from_slice_copy(&[id]));
         self.items.fetch_add(1, Ordering::Relaxed);
         self.keys.fetch_add(1, Ordering::SeqCst);
     }

@@ -58,7 +58,7 @@ impl Heap {
         let ahead = AHEAD_PAGES.div_ceil(TABLE[usize::from(class)].pages) as usize;
         let lists = self.class(class);
         let ready = lists.listed(&self.slabs, SlabState::Ready).take(ahead + 1);
-        let next: SmallVec<[u32; 16]> = ready.map(|(page, _)| page).collect();
+        let next: SmallVec<u32, 16> = ready.map(|(page, _)| page).collect();
         drop(lists);
         let (first, behind) = next.split_first()?;
         let is_read = self.read_slab(pager, class, *first);

@@ -58,7 +58,7 @@ pub enum Worth {
 
 /// Pages that somebody needs and that are not in memory.
 #[derive(Debug, Default)]
-pub struct Lacking(SmallVec<[(Range<u64>, Worth); 2]>);
+pub struct Lacking(SmallVec<(Range<u64>, Worth), 2>);
 
 impl Lacking {
     /// Whether nothing is lacking.

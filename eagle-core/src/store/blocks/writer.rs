@@ -36,7 +36,7 @@ impl From<OutOfSpace> for StoreError {
 pub(in crate::store) struct WriterState<'a> {
     /// Declared, hence dropped, in this order: the transaction is undone while the slots are still odd.
     pub(in crate::store) tx: Tx<'a>,
-    pub(in crate::store) odd: SmallVec<[WriteGuard<'a>; 1]>,
+    pub(in crate::store) odd: SmallVec<WriteGuard<'a>, 1>,
     pub(in crate::store) pending: Pending,
     /// Whether this is not the transaction's first change.
     pub(in crate::store) later: bool,

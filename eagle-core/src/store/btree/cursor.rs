@@ -19,7 +19,7 @@ pub(super) struct Step {
 }
 
 /// The way from the root to a leaf. Empty in the empty tree.
-pub(super) type Path = SmallVec<[Step; 5]>;
+pub(super) type Path = SmallVec<Step, 5>;
 
 /// A place before, between or behind the entries of a tree. Valid until the tree changes.
 pub(crate) struct Cursor<O> {

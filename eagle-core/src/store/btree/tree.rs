@@ -261,7 +261,7 @@ impl<O: Order> Tree<O> {
             return Ok(());
         };
         let len = node_words(leaf::head(words, step.node));
-        let image: SmallVec<[u64; NODE_WORDS_MAX]> = (0..len as u64)
+        let image: SmallVec<u64, NODE_WORDS_MAX> = (0..len as u64)
             .map(|i| words.load(step.node + 8 * i))
             .collect();
         let copy = words.alloc_words(&image)?;

@@ -20,7 +20,7 @@ pub type Readied = (KeyName, Kind);
 /// costs nothing until it is needed.
 #[derive(Default)]
 pub(in crate::store) struct Notes {
-    pub(in crate::store) deltas: SmallVec<[Delta; 2]>,
+    pub(in crate::store) deltas: SmallVec<Delta, 2>,
     pub(in crate::store) dirty: u64,
     pub(in crate::store) main_key: Cell<MainKey>,
     rare: Option<Box<RareNotes>>,

@@ -64,7 +64,7 @@ pub(crate) trait Words {
     /// Lets `read` look at `len` words in a row, which are not the pending publish of a writer: many words cost little
     /// more than one that way.
     fn run<T>(&self, at: u64, len: usize, read: impl FnOnce(&[AtomicU64]) -> T) -> T {
-        let words: SmallVec<[AtomicU64; 16]> = (0..len as u64)
+        let words: SmallVec<AtomicU64, 16> = (0..len as u64)
             .map(|i| AtomicU64::new(self.load(at + 8 * i)))
             .collect();
         read(&words)

@@ -168,7 +168,7 @@ pub(crate) fn prefetch<W: Words>(
     for (node, hash) in nodes.clone() {
         headers_of(node, hash, &mut |at| words.will_load(at));
     }
-    let mut records = smallvec::SmallVec::<[u64; 32]>::new();
+    let mut records = smallvec::SmallVec::<u64, 32>::new();
     for (node, hash) in nodes {
         records_of(words, node, hash, &mut |at| {
             words.will_load(at);

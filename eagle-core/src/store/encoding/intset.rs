@@ -119,7 +119,7 @@ impl<'a> Intset<'a> {
     /// The set without these members; `None` if it has none of them.
     pub(crate) fn without(&self, members: impl Iterator<Item = i64>) -> Option<Vec<u8>> {
         let found = members.filter_map(|member| self.search(member).ok());
-        let mut gone: SmallVec<[usize; 8]> = found.collect();
+        let mut gone: SmallVec<usize, 8> = found.collect();
         if gone.is_empty() {
             return None;
         }

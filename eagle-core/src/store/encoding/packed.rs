@@ -75,7 +75,7 @@ impl<'a> Packed<'a> {
         let mut edits = self.locate(pairs.len(), index_of);
         let (found, end) = (edits.len(), self.rest.len());
         if found < pairs.len() {
-            let mut is_new = SmallVec::<[bool; 32]>::from_elem(true, pairs.len());
+            let mut is_new = SmallVec::<bool, 32>::from_elem(true, pairs.len());
             edits.iter().for_each(|(_, index)| is_new[*index] = false);
             let new = (0..pairs.len()).filter(|index| is_new[*index]);
             edits.extend(new.map(|index| (end..end, index)));
@@ -102,7 +102,7 @@ impl<'a> Packed<'a> {
         &self,
         count: usize,
         index_of: impl Fn(&[u8]) -> Option<usize>,
-    ) -> SmallVec<[(Span, usize); SPLICED_MAX]> {
+    ) -> SmallVec<(Span, usize), SPLICED_MAX> {
         let found =
             spans(self.rest, pair).filter_map(|(span, (name, _))| Some((span, index_of(name)?)));
         found.take(count).collect()

@@ -120,7 +120,7 @@ impl<'a> PackedSet<'a> {
     /// How many of `members` there are, and the packed bytes without them. `None` if there is none of them.
     pub(crate) fn without(&self, members: &[&[u8]]) -> Option<(usize, Vec<u8>)> {
         let found = members.iter().map(|name| self.locate(Text::Bytes(name)));
-        let mut gone: SmallVec<[Spot; 8]> = found.flatten().collect();
+        let mut gone: SmallVec<Spot, 8> = found.flatten().collect();
         if gone.is_empty() {
             return None;
         }
@@ -140,9 +140,9 @@ impl<'a> PackedSet<'a> {
 /// A packed set with further members.
 pub(crate) struct GrownSet<'a> {
     old: PackedSet<'a>,
-    marks: SmallVec<[u8; 128]>,
-    lens: SmallVec<[u8; 128]>,
-    bytes: SmallVec<[u8; 256]>,
+    marks: SmallVec<u8, 128>,
+    lens: SmallVec<u8, 128>,
+    bytes: SmallVec<u8, 256>,
 }
 
 impl<'a> GrownSet<'a> {

@@ -125,7 +125,7 @@ impl<'a> ElementRun<'a> {
         if self.is_tagged {
             return Cow::Borrowed(self.bytes);
         }
-        let mut bytes = SmallVec::<[u8; 64]>::new();
+        let mut bytes = SmallVec::<u8, 64>::new();
         self.for_each(|element| push(&mut bytes, element.canonical()));
         Cow::Owned(bytes.into_vec())
     }
@@ -259,7 +259,7 @@ mod tests {
     use super::*;
 
     fn tagged_bytes(elements: &[Vec<u8>]) -> Vec<u8> {
-        let mut bytes = SmallVec::<[u8; 64]>::new();
+        let mut bytes = SmallVec::<u8, 64>::new();
         for text in elements.iter().map(|bytes| element(bytes)) {
             let before = bytes.len();
             push(&mut bytes, text);

@@ -63,7 +63,7 @@ impl Keyspace {
         let mut cycle = self.key_cycle.lock();
         let databases =
             (cycle.first..cycle.first + DATABASES_MAX).map(|db| (db % DATABASES_MAX) as u8);
-        let databases: SmallVec<[u8; 16]> = databases
+        let databases: SmallVec<u8, 16> = databases
             .filter(|db| self.totals(*db).expires() > 0)
             .collect();
         cycle

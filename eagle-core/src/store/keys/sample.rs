@@ -41,7 +41,7 @@ const STRETCH_LOOKS_MAX: usize = 64;
 /// So many stretches wait for memory together.
 const STRETCHES_MAX: usize = 8;
 
-type Records = SmallVec<[Record; STRETCHES_MAX * STRETCH_KEYS]>;
+type Records = SmallVec<Record, STRETCHES_MAX * STRETCH_KEYS>;
 
 /// The keys among which one is drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -132,7 +132,7 @@ impl<'a> View<'a> {
         let (reader, mut left) = (self.reader(), count);
         let mut buckets_left = count * BUCKETS_PER_KEY;
         while left > 0 && buckets_left > 0 {
-            let slots: SmallVec<[u16; STRETCHES_MAX]> =
+            let slots: SmallVec<u16, STRETCHES_MAX> =
                 (0..left.div_ceil(stretch).min(STRETCHES_MAX))
                     .filter_map(|_| self.random_slot(db, among, rng))
                     .inspect(|slot| {

@@ -331,7 +331,7 @@ fn in_ring(block: Offset, position: u64) -> Offset {
     block.plus(RING_AT + position % RING_BYTES)
 }
 
-fn encode(scope: u64, note: &JournalNote) -> SmallVec<[u64; 16]> {
+fn encode(scope: u64, note: &JournalNote) -> SmallVec<u64, 16> {
     let (first, key): (u64, &[u8]) = match note {
         JournalNote::Key(key) if key.len() <= KEY_BYTES_MAX => {
             (scope << SCOPE_SHIFT | key.len() as u64, key)

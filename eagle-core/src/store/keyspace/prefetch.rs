@@ -67,7 +67,7 @@ struct Chain {
     records: [u64; 2],
 }
 
-type Chains = SmallVec<[Chain; PREFETCH_MAX]>;
+type Chains = SmallVec<Chain, PREFETCH_MAX>;
 
 impl Chain {
     fn new(hash: Hash, at: u64) -> Chain {
@@ -143,7 +143,7 @@ impl Keyspace {
         };
         let mut chains = Chains::new();
         // Each with the index of its key's chain.
-        let mut members: SmallVec<[(usize, &[u8]); PREFETCH_MAX]> = SmallVec::new();
+        let mut members: SmallVec<(usize, &[u8]), PREFETCH_MAX> = SmallVec::new();
         let mut last: Option<HashedKey<'_>> = None;
         for (key, member) in keys.take(PREFETCH_MAX) {
             if let Some(last) = last.filter(|last| is_same(last.key(), key)) {
@@ -247,7 +247,7 @@ impl Keyspace {
         members: &[(usize, &[u8])],
         intent: Intent,
     ) {
-        let mut tables: SmallVec<[(u64, &[u8]); PREFETCH_MAX]> = SmallVec::new();
+        let mut tables: SmallVec<(u64, &[u8]), PREFETCH_MAX> = SmallVec::new();
         let (mut of, mut header) = (usize::MAX, None);
         for (key, member) in members {
             if of != *key {
@@ -263,7 +263,7 @@ impl Keyspace {
         }
         let members_min = MEMBERS_MIN / self.len(db).max(1);
         let mut chains = Chains::new();
-        let mut small: SmallVec<[Group; PREFETCH_MAX]> = SmallVec::new();
+        let mut small: SmallVec<Group, PREFETCH_MAX> = SmallVec::new();
         for (header, member) in tables {
             let root = NodeRef::from_raw(reader.load(header));
             match root.form() {

@@ -32,7 +32,7 @@ const PAUSE: Duration = Duration::from_micros(20);
 /// Slots that stay locked for several views of one thread.
 pub struct Section<'a> {
     // Dropped in this order: first lock-free readers may enter, then DBSIZE counts again, then writers may enter.
-    odd: RefCell<SmallVec<[WriteGuard<'a>; 1]>>,
+    odd: RefCell<SmallVec<WriteGuard<'a>, 1>>,
     uncounted: RefCell<Option<UncountedCommit<'a>>>,
     locks: RefCell<Locks<'a>>,
     is_closed: Cell<bool>,

@@ -268,7 +268,7 @@ impl SnapshotRun {
                 walk::prefetch_start(&reader, NodeRef::from_raw(later));
             }
             // All blobs are prefetched before the first one is read.
-            let mut records = SmallVec::<[Record; 64]>::new();
+            let mut records = SmallVec::<Record, 64>::new();
             next = walk::scan(&reader, table, position, &mut |record| records.push(record));
             if let Some(next) = next.filter(|_| !keyspace.is_paging()) {
                 // The blobs of the next bucket arrive while those of this one are encoded.
@@ -421,7 +421,7 @@ impl Keyspace {
     }
 
     /// The runs in progress. Their lock is not held while a sink is called, as sinks may wait.
-    fn runs(&self) -> SmallVec<[Arc<SnapshotRun>; 2]> {
+    fn runs(&self) -> SmallVec<Arc<SnapshotRun>, 2> {
         self.snapshots().read().iter().cloned().collect()
     }
 

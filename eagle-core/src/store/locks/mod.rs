@@ -170,7 +170,7 @@ impl<'a> Locks<'a> {
 
     /// Locks `slot`, or all slots if it is `None`, without waiting; whether they are locked now. Newly locked slots
     /// are added to `added`.
-    pub(super) fn try_extend(&mut self, slot: Option<u16>, added: &mut SmallVec<[u16; 2]>) -> bool {
+    pub(super) fn try_extend(&mut self, slot: Option<u16>, added: &mut SmallVec<u16, 2>) -> bool {
         self.held = match std::mem::replace(&mut self.held, Held::None) {
             Held::One(slot, lock) => Held::Grown(Grown::new(vec![(slot, lock)])),
             Held::Some(locks) | Held::Group(locks) => Held::Grown(Grown::new(locks)),
@@ -224,7 +224,7 @@ impl<'a> Locks<'a> {
     }
 
     /// Keeps lock-free readers out of these slots until `odd` is dropped.
-    pub(super) fn write_each(&self, slots: &[u16], odd: &mut SmallVec<[WriteGuard<'a>; 1]>) {
+    pub(super) fn write_each(&self, slots: &[u16], odd: &mut SmallVec<WriteGuard<'a>, 1>) {
         for slot in slots {
             odd.push(self.slots.at(*slot).seq.write());
         }
@@ -232,7 +232,7 @@ impl<'a> Locks<'a> {
 
     /// Keeps lock-free readers out of all locked slots until `odd` is dropped. The slots of a section stay closed
     /// until the section ends, and `odd` stays empty.
-    pub(super) fn write_all(&self, odd: &mut SmallVec<[WriteGuard<'a>; 1]>) {
+    pub(super) fn write_all(&self, odd: &mut SmallVec<WriteGuard<'a>, 1>) {
         match &self.held {
             Held::None | Held::Lent(_) => {}
             Held::Section(lent) => lent.holder.close(),
@@ -321,7 +321,7 @@ mod tests {
         let slots = Slots::new();
         let mut locks = slots.lock(Access::Slots(&[5, 9]));
         let other = slots.lock(Access::Slots(&[7]));
-        let mut added: SmallVec<[u16; 2]> = SmallVec::new();
+        let mut added: SmallVec<u16, 2> = SmallVec::new();
         assert!(locks.try_extend(Some(5), &mut added) && added.is_empty());
         assert!(locks.try_extend(Some(6), &mut added) && added[..] == [6]);
         assert!(locks.covers(5) && locks.covers(6) && locks.covers(9));

@@ -93,7 +93,7 @@ impl Change<'_, '_> {
         let Type { name, .. } = super::find(id).expect("the type is in the table");
         self.keyspace
             .note_subtype(self.writer.guard, subtype(id), name)?;
-        let mut value = SmallVec::<[u8; 512]>::from_slice(&[subtype(id)]);
+        let mut value = SmallVec::<u8, 512>::from_slice_copy(&[subtype(id)]);
         let encoding = match body {
             Body::Packed(bytes) => {
                 value.extend_from_slice(bytes);

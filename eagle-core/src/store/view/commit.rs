@@ -171,7 +171,7 @@ impl<'a> View<'a> {
 #[must_use = "the slots are locked as long as this lives"]
 pub struct Committed<'a> {
     // Dropped before the locks.
-    pub(in crate::store) _odd: Option<Box<SmallVec<[WriteGuard<'a>; 1]>>>,
+    pub(in crate::store) _odd: Option<Box<SmallVec<WriteGuard<'a>, 1>>>,
     pub(in crate::store) rare: Option<Box<RareNotes>>,
     /// The head of the log ring after the record, if one was added.
     pub ring_head: Option<u64>,

@@ -42,9 +42,9 @@ pub struct AccessRequest<'a> {
     /// The command's number in the catalogue.
     pub command: usize,
     pub argv: &'a [&'a [u8]],
-    pub keys: SmallVec<[KeyUse; 4]>,
-    pub channels: SmallVec<[ChannelUse; 4]>,
-    pub databases: SmallVec<[DatabaseUse; 2]>,
+    pub keys: SmallVec<KeyUse, 4>,
+    pub channels: SmallVec<ChannelUse, 4>,
+    pub databases: SmallVec<DatabaseUse, 2>,
 }
 
 /// Why a request is denied. If several selectors deny it, the greatest reason is reported.

@@ -75,7 +75,7 @@ struct Writing<'w> {
     out: &'w mut Writer,
     protocol: Protocol,
     errors: ReplyErrors,
-    open: SmallVec<[Open; 4]>,
+    open: SmallVec<Open, 4>,
 }
 
 impl Writing<'_> {
@@ -208,7 +208,7 @@ impl Writing<'_> {
     }
 }
 
-fn one_line(text: &[u8]) -> SmallVec<[u8; 32]> {
+fn one_line(text: &[u8]) -> SmallVec<u8, 32> {
     let mapped = text.iter().map(|byte| match byte {
         b'\r' | b'\n' => b' ',
         other => *other,

@@ -77,7 +77,7 @@ pub struct Edit<'e> {
     pub replaces: bool,
     pub len: u64,
     pub runs: Vec<(u64, Cow<'e, [u8]>)>,
-    pub words: SmallVec<[(u64, u64); 12]>,
+    pub words: SmallVec<(u64, u64), 12>,
 }
 
 impl<'e> Edit<'e> {

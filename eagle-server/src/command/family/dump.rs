@@ -426,8 +426,8 @@ impl Effect {
         self.at_ms.is_some() || self.payload.is_some()
     }
 
-    fn words<'w>(&'w self, argv: &[&'w [u8]]) -> SmallVec<[&'w [u8]; 8]> {
-        let mut words: SmallVec<[&[u8]; 8]> = SmallVec::from_slice(argv);
+    fn words<'w>(&'w self, argv: &[&'w [u8]]) -> SmallVec<&'w [u8], 8> {
+        let mut words: SmallVec<&[u8], 8> = SmallVec::from_slice_copy(argv);
         if let Some(at_ms) = &self.at_ms {
             words[2] = at_ms.as_bytes();
             words.push(b"ABSTTL");
@@ -558,7 +558,7 @@ impl Restoration {
         notify(EventClasses::NEW_KEY, "new");
         notify(EventClasses::GENERIC, "restore");
         notices.extend(replaced_notices(view, (db, key), old, wanted));
-        let argv: SmallVec<[&[u8]; 8]> = self.words.iter().map(AsRef::as_ref).collect();
+        let argv: SmallVec<&[u8], 8> = self.words.iter().map(AsRef::as_ref).collect();
         let effect = Effect::of(node, argv[3], value, expiry, &self.options);
         stream.push(db, &effect.words(&argv));
         if let Some(clock) = self.clock {

@@ -209,7 +209,7 @@ impl Relocation {
         }
         notices.extend(replaced_notices(view, (to_db, to), old, wanted));
         stream.push_expired(view, config.memory.lazyfree_lazy_expire);
-        let argv: SmallVec<[&[u8]; 8]> = self.argv.iter().map(AsRef::as_ref).collect();
+        let argv: SmallVec<&[u8], 8> = self.argv.iter().map(AsRef::as_ref).collect();
         stream.push(self.db, &argv);
         Ok(match self.kind {
             RelocationKind::Rename => b"+OK\r\n",

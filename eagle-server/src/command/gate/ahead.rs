@@ -67,7 +67,7 @@ fn look_up(argv: Argv<'_>) -> Option<(&[u8], Option<&[u8]>)> {
             named_at(name).1.and_then(|at| argv.arg(at)),
         ));
     }
-    let words: SmallVec<[&[u8]; 16]> = argv.iter().collect();
+    let words: SmallVec<&[u8], 16> = argv.iter().collect();
     let key = match table().lookup(&words) {
         Lookup::Found(entry) if entry.command.accepts(words.len()) => keys::only(entry, &words)
             .or_else(|| Some(words[keys::find(entry, &words).first()?.position])),

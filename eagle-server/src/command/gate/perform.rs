@@ -154,7 +154,7 @@ fn run_in(
         })
     } else {
         let words = names::kept(namespace, entry, argv);
-        let argv: SmallVec<[&[u8]; 8]> = words.iter().map(|word| &**word).collect();
+        let argv: SmallVec<&[u8], 8> = words.iter().map(|word| &**word).collect();
         run_kept(batch, session, out, entry, &argv)
     };
     if is_outage(out.since(mark)) {

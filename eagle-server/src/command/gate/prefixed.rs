@@ -20,7 +20,7 @@ use std::cell::Cell;
 /// To copy a longer request would cost more than the series saves.
 const REQUEST_BYTES_MAX: usize = 1024;
 
-type Words<'w> = SmallVec<[&'w [u8]; 8]>;
+type Words<'w> = SmallVec<&'w [u8], 8>;
 
 thread_local! {
     /// This thread's last copy, whose memory the next one takes.

@@ -103,7 +103,7 @@ fn log_command(cx: &Context<'_>, limits: &Monitoring, argv: &[&[u8]], us: u64, r
 
 #[cold]
 fn push(cx: &Context<'_>, log: &Slowlog, argv: &[&[u8]], figure: u64, len_max: u64) {
-    let mut shown: SmallVec<[&[u8]; 16]> = argv.into();
+    let mut shown: SmallVec<&[u8], 16> = argv.into();
     for position in cx.session.redacted() {
         if let Some(word) = shown.get_mut(*position) {
             *word = b"(redacted)";

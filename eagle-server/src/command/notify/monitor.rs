@@ -54,7 +54,7 @@ impl Context<'_> {
         };
         let (s, us) = (now.as_secs(), now.subsec_micros());
         write!(line, "+{s}.{us:06} [{db} {from}] ").expect("a vector takes all bytes");
-        let mut secrets: SmallVec<[usize; 2]> = self.session.redacted().into();
+        let mut secrets: SmallVec<usize, 2> = self.session.redacted().into();
         secrets.sort_unstable();
         for (position, word) in argv.iter().enumerate() {
             if position > 0 {

@@ -48,7 +48,7 @@ impl Context<'_> {
             && !request.is(Traits::RUNS_QUEUE)
         {
             let keys = request.keys().map(|key| (key_slot(key.name), key.name));
-            let keys: SmallVec<[(u16, &[u8]); 4]> = keys.collect();
+            let keys: SmallVec<(u16, &[u8]), 4> = keys.collect();
             if !keys.is_empty() {
                 let bytes = (Args::new(request.argv, 0).request_bytes()
                     + self.out.since(reply_at).len()) as u64;

@@ -23,7 +23,7 @@ pub(super) fn find(
     argv: &[&[u8]],
     selected: usize,
     count: usize,
-) -> SmallVec<[DatabaseUse; 2]> {
+) -> SmallVec<DatabaseUse, 2> {
     let unnamed = |number| DatabaseUse {
         position: 0,
         number,

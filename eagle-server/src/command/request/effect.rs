@@ -22,7 +22,7 @@ pub struct Effects {
     idle: bool,
     replaced: bool,
     forced: bool,
-    list: SmallVec<[Effect; 1]>,
+    list: SmallVec<Effect, 1>,
     /// All effects in the form of the stream. The next command reuses the memory.
     bytes: Vec<u8>,
 }

@@ -37,7 +37,7 @@ enum Keys<'r> {
     /// Keys that follow each other up to the last word, as in MGET and MSET.
     Row(Vec<HashedKey<'r>>),
     /// Any others, or none.
-    Listed(OnceCell<SmallVec<[ListedKey; 4]>>),
+    Listed(OnceCell<SmallVec<ListedKey, 4>>),
     /// Those of the commands of a transaction.
     Queue(&'r [Request<'r>]),
 }
@@ -283,7 +283,7 @@ fn hashed_row<'k>(
     Some(row.map(|key| keyspace.know_in_row(key)).collect())
 }
 
-fn listed(entry: &Entry, argv: &[&[u8]]) -> SmallVec<[ListedKey; 4]> {
+fn listed(entry: &Entry, argv: &[&[u8]]) -> SmallVec<ListedKey, 4> {
     let listed = |position: usize, is_key| ListedKey {
         position,
         slot: key_slot(argv[position]),

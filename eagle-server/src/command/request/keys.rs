@@ -13,10 +13,10 @@ pub struct KeyRef {
     pub flags: KeyFlags,
 }
 
-pub type KeyRefs = SmallVec<[KeyRef; 4]>;
+pub type KeyRefs = SmallVec<KeyRef, 4>;
 
 /// Ascending, distinct hash slots.
-pub type Slots = SmallVec<[u16; 12]>;
+pub type Slots = SmallVec<u16, 12>;
 
 /// Positions of all keys of `argv`, in the order of the specs. If the arguments do not fit one of the specs, there are
 /// no keys at all: the handler will refuse the command.

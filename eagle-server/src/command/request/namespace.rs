@@ -17,7 +17,7 @@ use smallvec::SmallVec;
 use std::borrow::Cow;
 
 /// The words of a request.
-pub(in crate::command) type Words<'w> = SmallVec<[Cow<'w, [u8]>; 8]>;
+pub(in crate::command) type Words<'w> = SmallVec<Cow<'w, [u8]>, 8>;
 
 /// Why a client in a namespace may not run a command, if so.
 pub(in crate::command) fn refusal(entry: &Entry) -> Option<CommandError> {
@@ -44,9 +44,9 @@ pub(in crate::command) fn is_about_node(entry: &Entry, argv: &[&[u8]]) -> bool {
 }
 
 /// Where keys and channels stand among the words, and patterns by which SORT finds others.
-fn named(entry: &Entry, argv: &[&[u8]]) -> SmallVec<[usize; 8]> {
+fn named(entry: &Entry, argv: &[&[u8]]) -> SmallVec<usize, 8> {
     let keys = keys::find(entry, argv);
-    let mut positions: SmallVec<[usize; 8]> = keys.iter().map(|key| key.position).collect();
+    let mut positions: SmallVec<usize, 8> = keys.iter().map(|key| key.position).collect();
     positions.extend(
         channels::find(entry, argv)
             .into_iter()
@@ -96,8 +96,8 @@ pub(in crate::command) fn said<'w>(
     namespace: Option<Namespace>,
     entry: &Entry,
     argv: &[&'w [u8]],
-) -> SmallVec<[&'w [u8]; 8]> {
-    let mut words = SmallVec::from_slice(argv);
+) -> SmallVec<&'w [u8], 8> {
+    let mut words = SmallVec::from_slice_copy(argv);
     if let Some(namespace) = namespace {
         for position in named(entry, argv) {
             words[position] = namespace.said(argv[position]).unwrap_or(argv[position]);

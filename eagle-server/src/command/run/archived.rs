@@ -43,7 +43,7 @@ pub(in crate::command) fn run_stream(
             let keys = ahead.keys(stream, |_| (1, None));
             keyspace.prefetch_for(Intent::Change, &keyspace.pin(), cx.db(), keys, known);
         }
-        let (argv, len): (SmallVec<[&[u8]; 16]>, usize) = match ahead.take() {
+        let (argv, len): (SmallVec<&[u8], 16>, usize) = match ahead.take() {
             Some(len) => (ahead.argv(stream).iter().collect(), len),
             // Long requests are not found ahead.
             None => {

@@ -156,8 +156,8 @@ fn by_slots(
     is_missing: impl Fn(u8, &RoutedWord<'_>) -> bool,
 ) -> Route {
     let words = request.commands().iter().flat_map(Request::routed);
-    let words: SmallVec<[RoutedWord<'_>; 4]> = words.collect();
-    let mut slots: SmallVec<[u16; 4]> = words.iter().map(|word| word.slot).collect();
+    let words: SmallVec<RoutedWord<'_>, 4> = words.collect();
+    let mut slots: SmallVec<u16, 4> = words.iter().map(|word| word.slot).collect();
     if slots.is_empty() {
         let Some(home) = home else {
             return Route::Here;

@@ -128,7 +128,7 @@ pub(in crate::command) fn scope_events(
     let subscriptions = &session.info.subscriptions;
     let mut scope = subscriptions.event_scope();
     scope.namespace = session.namespace();
-    let said: SmallVec<[&[u8]; 4]> = names.iter().map(|name| scope.said(name)).collect();
+    let said: SmallVec<&[u8], 4> = names.iter().map(|name| scope.said(name)).collect();
     let meant = event_patterns(topic, &said);
     if meant.is_empty() {
         subscriptions.set_event_scope(scope);

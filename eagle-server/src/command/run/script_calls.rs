@@ -151,7 +151,7 @@ impl Host for ScriptHost<'_, '_> {
             return told_error(&error).map_err(|refusal| self.refused(Some(entry), refusal));
         }
         let words = names::kept(namespace, entry, argv);
-        let argv: SmallVec<[&[u8]; 8]> = words.iter().map(|word| &**word).collect();
+        let argv: SmallVec<&[u8], 8> = words.iter().map(|word| &**word).collect();
         self.call_kept(&argv, reply)
     }
 

@@ -52,7 +52,7 @@ pub(in crate::command) fn serve(batch: &mut Batch<'_>, section: &Section<'_>) {
 
 /// The replies for served clients, with their channels. They are sent on drop.
 #[derive(Default)]
-struct Answers(SmallVec<[(oneshot::Sender<Answer>, Answer); 2]>);
+struct Answers(SmallVec<(oneshot::Sender<Answer>, Answer), 2>);
 
 impl Drop for Answers {
     fn drop(&mut self) {
@@ -127,7 +127,7 @@ fn serve_key(
         let mut session = Session::new(waiter.client.clone(), &task.user);
         session.db = db;
         session.lives_in = task.namespace;
-        let words: SmallVec<[&[u8]; 16]> = task.argv.iter().map(|word| &**word).collect();
+        let words: SmallVec<&[u8], 16> = task.argv.iter().map(|word| &**word).collect();
         batch.now_ms = now_ms;
         batch.clock = Moment::now();
         let view = || view;

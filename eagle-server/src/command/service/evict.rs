@@ -269,7 +269,7 @@ impl Evictor<'_> {
         let mut view = keyspace.view_with(locks, self.worker, &guard, now_ms, VICTIM_WAIT_MAX);
         let mut stream = node.stream();
         let (mut next, mut freed_bytes) = (Some(first), 0u64);
-        let mut gone = SmallVec::<[Box<[u8]>; 16]>::new();
+        let mut gone = SmallVec::<Box<[u8]>, 16>::new();
         while let Some(victim) = next
             && let Some(bytes) = remove(node, config, &mut view, &victim)
         {

@@ -474,7 +474,7 @@ impl Large {
         pieces: &[Piece],
         compressing: Option<&Keyspace>,
     ) -> Result<(), StoreError> {
-        let mut entries = SmallVec::<[LeafEntry; 2]>::new();
+        let mut entries = SmallVec::<LeafEntry, 2>::new();
         for piece in pieces {
             entries.push(piece.write_tight(writer, compressing)?);
         }

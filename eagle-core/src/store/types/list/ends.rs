@@ -217,7 +217,7 @@ impl End {
 /// The first elements that the limits allow in a chunk beside its `load`, as the run that goes to this end.
 #[inline]
 fn fitting(load: Load, elements: &[&[u8]], end: End, limits: &Limits) -> Piece {
-    let mut taken = SmallVec::<[Text<'_>; 16]>::new();
+    let mut taken = SmallVec::<Text<'_>, 16>::new();
     let mut bytes = 0;
     for element in elements.iter().copied().map(run::element) {
         let more = bytes + element_bytes(element);

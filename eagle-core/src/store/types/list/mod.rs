@@ -245,7 +245,7 @@ impl Large {
 pub(in crate::store) struct Piece {
     pub(in crate::store) len: usize,
     /// Most pieces are one short element that goes into a chunk there is.
-    pub(in crate::store) bytes: SmallVec<[u8; 128]>,
+    pub(in crate::store) bytes: SmallVec<u8, 128>,
 }
 
 impl Piece {

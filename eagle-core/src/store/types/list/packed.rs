@@ -95,7 +95,7 @@ fn pack<'e>(
     before: ElementRun<'_>,
     new: impl Iterator<Item = Text<'e>>,
     after: ElementRun<'_>,
-) -> Option<SmallVec<[u8; 2 * RUN_BYTES_MAX]>> {
+) -> Option<SmallVec<u8, 2 * RUN_BYTES_MAX>> {
     let bytes_max = if len == 1 {
         LONE_BYTES_MAX
     } else {

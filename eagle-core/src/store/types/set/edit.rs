@@ -71,8 +71,8 @@ impl<'a> SetForm<'a> {
 }
 
 /// The members before the first that is no integer: how many they are, and their distinct values in ascending order.
-fn leading_integers(members: impl Iterator<Item = Option<i64>>) -> (usize, SmallVec<[i64; 16]>) {
-    let mut integers: SmallVec<[i64; 16]> = members.map_while(|member| member).collect();
+fn leading_integers(members: impl Iterator<Item = Option<i64>>) -> (usize, SmallVec<i64, 16>) {
+    let mut integers: SmallVec<i64, 16> = members.map_while(|member| member).collect();
     let count = integers.len();
     integers.sort_unstable();
     integers.dedup();

@@ -152,9 +152,9 @@ struct Patch<'b> {
     new_len: u64,
     /// The directory, or the fresh one that takes its place.
     directory: u64,
-    visible: SmallVec<[Visible<'b>; 4]>,
+    visible: SmallVec<Visible<'b>, 4>,
     /// Blocks that the change frees.
-    gone: SmallVec<[u64; 4]>,
+    gone: SmallVec<u64, 4>,
 }
 
 impl<'b> Patch<'b> {

@@ -116,8 +116,8 @@ fn with_words<T>(
     if stack.arguments() == 0 {
         return Err(manners.script_calls_nothing);
     }
-    let mut numbers = SmallVec::<[(usize, DoubleText); 6]>::new();
-    let mut words = SmallVec::<[&[u8]; 16]>::new();
+    let mut numbers = SmallVec::<(usize, DoubleText), 6>::new();
+    let mut words = SmallVec::<&[u8], 16>::new();
     for at in 0..stack.arguments() {
         words.push(match stack.value(at + 1) {
             Value::String(text) => text,

@@ -281,7 +281,7 @@ impl Builder<'_> {
         field: TagField,
         indexes_empty: bool,
         texts: &[&[u8]],
-    ) -> Result<SmallVec<[Span; 2]>, Error> {
+    ) -> Result<SmallVec<Span, 2>, Error> {
         let mut tags = SmallVec::new();
         for tag in texts
             .iter()
@@ -315,7 +315,7 @@ fn wrong_type(value: Typed<'_>) -> Error {
     format!("SEARCH_JSON_TYPE_INVALID Invalid JSON type: {reason}").into()
 }
 
-fn strings<'a>(found: &Found<'a>, kind: FieldKind) -> Result<SmallVec<[&'a [u8]; 8]>, Error> {
+fn strings<'a>(found: &Found<'a>, kind: FieldKind) -> Result<SmallVec<&'a [u8], 8>, Error> {
     let mut strings = SmallVec::new();
     found.each(|value| {
         strings.push(match (value, kind) {
@@ -329,7 +329,7 @@ fn strings<'a>(found: &Found<'a>, kind: FieldKind) -> Result<SmallVec<[&'a [u8];
     Ok(strings)
 }
 
-fn numbers(found: &Found<'_>) -> Result<SmallVec<[f64; 2]>, Error> {
+fn numbers(found: &Found<'_>) -> Result<SmallVec<f64, 2>, Error> {
     let mut numbers = SmallVec::new();
     found.each(|value| {
         numbers.push(match (value, found) {

@@ -65,10 +65,10 @@ pub enum Values {
     /// In the order of their positions.
     Terms(Vec<Token>),
     /// Sorted by their text, each once.
-    Tags(SmallVec<[Span; 2]>),
+    Tags(SmallVec<Span, 2>),
     /// None is NaN or a negative zero.
-    Numbers(SmallVec<[f64; 2]>),
-    Points(SmallVec<[Point; 1]>),
+    Numbers(SmallVec<f64, 2>),
+    Points(SmallVec<Point, 1>),
     /// The [stored form](crate::shape) of a shape.
     Shape(Vec<u8>),
     /// One vector after the other, in the field's element type.

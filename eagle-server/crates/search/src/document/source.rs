@@ -13,7 +13,7 @@ pub(super) enum Found<'a> {
     Missing,
     Hash(&'a [u8]),
     /// At least one.
-    Json(SmallVec<[Node<'a>; 1]>),
+    Json(SmallVec<Node<'a>, 1>),
 }
 
 impl<'a> Found<'a> {
@@ -77,7 +77,7 @@ const SOURCE_BYTES_MAX: usize = 64 << 20;
 
 /// All that a schema reads from a key.
 pub(super) struct Sources<'a> {
-    pub fields: SmallVec<[Found<'a>; 8]>,
+    pub fields: SmallVec<Found<'a>, 8>,
     pub language: Found<'a>,
     pub score: Found<'a>,
     pub digest: u64,
@@ -210,6 +210,6 @@ fn passes(filter: &Filter, schema: &Schema, record: &Record<'_>) -> Result<bool,
             _ => found.number().map_or(Value::Null, Value::Number),
         })
     };
-    let values: Result<SmallVec<[_; 4]>, Error> = filter.properties.iter().map(value).collect();
+    let values: Result<SmallVec<_, 4>, Error> = filter.properties.iter().map(value).collect();
     filter.expression.holds(&values?)
 }

@@ -129,7 +129,7 @@ fn merge(mut one: Vec<u32>, other: Vec<u32>) -> Vec<u32> {
 impl Proximity {
     /// Whether one position can be chosen from each list, so that they are near enough. Lists are sorted; empty ones are ignored.
     pub fn holds(&self, positions: &[&[u32]]) -> bool {
-        let mut lists: SmallVec<[&[u32]; 8]> = positions
+        let mut lists: SmallVec<&[u32], 8> = positions
             .iter()
             .copied()
             .filter(|list| !list.is_empty())

@@ -62,7 +62,7 @@ fn characters(text: &[u8]) -> impl Iterator<Item = (u32, usize)> {
 /// Whether the Levenshtein distance is at most `limit`. The error is the length of a prefix that is too far already.
 fn fuzzy(word: &[u8], limit: u8, term: &[u8]) -> Result<bool, usize> {
     // Each character of the word, with the distance between the word up to it and the term so far.
-    let mut row: SmallVec<[(u32, u32); 32]> =
+    let mut row: SmallVec<(u32, u32), 32> =
         characters(word).map(|(code, _)| code).zip(1..).collect();
     let mut last = row.len() as u32;
     for ((code, end), count) in characters(term).zip(1..) {

@@ -6,7 +6,7 @@ const CODE_LEN: usize = 4;
 
 /// Appends the code of a word. A word without Latin letters has none.
 pub(crate) fn push_sound(word: &[u8], out: &mut Vec<u8>) {
-    let mut letters: SmallVec<[u8; 32]> = word.iter().map(u8::to_ascii_uppercase).collect();
+    let mut letters: SmallVec<u8, 32> = word.iter().map(u8::to_ascii_uppercase).collect();
     letters.push(b' ');
     let is_slavic = letters.iter().any(|letter| b"WK".contains(letter))
         || letters.windows(2).any(|pair| pair == b"CZ");

@@ -2,8 +2,8 @@
 
 use crate::schema::Schema;
 
-pub(super) const FIRST_STEMMERS: &str = "rust-stemmers 1.2.0";
-pub(super) const MORE_STEMMERS: &str = "snowball_stemmers_rs 1.0.1";
+pub(super) const FIRST_STEMMERS: &str = "rust-stemmers 1.3.0";
+pub(super) const MORE_STEMMERS: &str = "snowball_stemmers_rs 1.1.0";
 pub(super) const CHINESE_WORDS: &str = "jieba-rs 0.12.1";
 /// Raise the number when `tagalog.rs` gives other stems.
 pub(super) const TAGALOG_STEMS: &str = "tagalog 1";

@@ -75,8 +75,8 @@ fn bitop(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     } else {
         let make = &mut |strings: &[StringRead<'_, '_>], range: Range<u64>, out: &mut Vec<u8>| {
             let parts = strings.iter().map(|string| string.part(range.clone()));
-            let parts: SmallVec<[_; 16]> = parts.collect();
-            let slices: SmallVec<[&[u8]; 16]> = parts.iter().map(|part| &part[..]).collect();
+            let parts: SmallVec<_, 16> = parts.collect();
+            let slices: SmallVec<&[u8], 16> = parts.iter().map(|part| &part[..]).collect();
             append_combined(out, operation, &slices);
         };
         cx.view

@@ -89,7 +89,7 @@ impl<'a> Cursor<'a> {
             return None;
         }
         let digits = position.iter().skip_while(|byte| **byte == b'0');
-        let digits: SmallVec<[u8; 20]> = digits.copied().collect();
+        let digits: SmallVec<u8, 20> = digits.copied().collect();
         let position = match (&digits[..], position) {
             ([], [_, ..]) => 0,
             (digits, _) => integer::parse_u64(digits)?,
@@ -219,7 +219,7 @@ fn fingerprint_of(cx: &Context<'_>, topology: &Topology, slot: u16) -> String {
     (xxh3_64_with_seed(node.as_bytes(), order) | 1).to_string()
 }
 
-type Words<'a> = SmallVec<[&'a [u8]; 8]>;
+type Words<'a> = SmallVec<&'a [u8], 8>;
 
 /// Removes `SLOT slot` from the options.
 fn take_slot(mut args: Args<'_>) -> Result<(Words<'_>, Option<u16>), CommandError> {

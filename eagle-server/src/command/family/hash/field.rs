@@ -166,7 +166,7 @@ pub(in crate::command::family) fn set_fields(
     let added = match pairs {
         [[field, value]] => usize::from(cx.view.hash_set(db, key, field, value)?),
         _ => {
-            let pairs: SmallVec<[(&[u8], &[u8]); 8]> = pairs
+            let pairs: SmallVec<(&[u8], &[u8]), 8> = pairs
                 .iter()
                 .map(|[field, value]| (*field, *value))
                 .collect();

@@ -23,7 +23,7 @@ pub(super) fn store(
     changes: &Changes,
     replaces: bool,
 ) -> Result<(), StoreError> {
-    let pieces: SmallVec<[_; 4]> = changes
+    let pieces: SmallVec<_, 4> = changes
         .iter()
         .map(|(number, piece)| (*number, piece.as_deref()))
         .collect();

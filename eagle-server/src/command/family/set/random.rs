@@ -88,7 +88,7 @@ fn spop_count(cx: &mut Context<'_>, key: &[u8], mut args: Args<'_>) -> Outcome {
             }
         }
         for some in members.chunks(if in_bulk { REMOVED_AT_ONCE_MAX } else { 1 }) {
-            let mut words: SmallVec<[&[u8]; 3]> = SmallVec::from_slice(&[&b"SREM"[..], key]);
+            let mut words: SmallVec<&[u8], 3> = SmallVec::from_slice_copy(&[&b"SREM"[..], key]);
             words.extend(some.iter().map(|member| &member[..]));
             cx.effects.instead(db, &words);
         }

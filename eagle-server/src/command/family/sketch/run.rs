@@ -104,7 +104,7 @@ pub(super) fn store(
 
 /// Gives `work` an edit in the form of the store.
 fn with_edit<T>(edit: &Edit<'_>, work: impl FnOnce(&SketchEdit<'_>) -> T) -> T {
-    let runs: SmallVec<[_; 2]> = edit
+    let runs: SmallVec<_, 2> = edit
         .runs
         .iter()
         .map(|(at, bytes)| (*at, &**bytes))

@@ -104,7 +104,7 @@ fn set(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             cx.effects.instead(cx.session.db, &plain[..words]);
         } else if options.get {
             // Replicate it without `GET`: replicas do not need the old value.
-            let mut words: SmallVec<[&[u8]; 6]> = SmallVec::from_slice(args.argv());
+            let mut words: SmallVec<&[u8], 6> = SmallVec::from_slice_copy(args.argv());
             let mut position = 0;
             words.retain(|word| {
                 position += 1;

@@ -112,7 +112,7 @@ fn add(cx: &mut Context<'_>, mut args: Args<'_>, mut rule: AddRule) -> Outcome {
         return Err(ONE_INCREMENT);
     }
     // Faster than `with_capacity`, which builds the vector elsewhere and then moves it here.
-    let mut members: SmallVec<[(&[u8], f64); 8]> = SmallVec::new();
+    let mut members: SmallVec<(&[u8], f64), 8> = SmallVec::new();
     members.reserve(pairs.len());
     while !args.is_empty() {
         let score = args.double()?;

@@ -328,7 +328,7 @@ type Weighted<'v, 'a> = (Source<'v, 'a>, f64);
 struct Query<'v, 'a> {
     view: &'v View<'a>,
     operation: Operation,
-    sources: SmallVec<[Weighted<'v, 'a>; 4]>,
+    sources: SmallVec<Weighted<'v, 'a>, 4>,
     aggregate: Aggregate,
     with_scores: bool,
     /// 0 means no limit.
@@ -517,7 +517,7 @@ impl<'v, 'a> Query<'v, 'a> {
         let mut results = std::array::from_fn(|i| batch.get(i).map(|(_, result)| *result));
         // The members whose result is not `None`, in order.
         let names = batch.iter().map(|(name, _)| &name[..]);
-        let mut left: SmallVec<[_; SOUGHT_MAX]> = names
+        let mut left: SmallVec<_, SOUGHT_MAX> = names
             .map(|name| (name, self.view.member_hash(name)))
             .collect();
         for (other, weight) in others {

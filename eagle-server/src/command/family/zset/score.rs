@@ -74,7 +74,7 @@ fn zmscore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             let hashed = members
                 .iter()
                 .map(|name| (*name, cx.view.member_hash(name)));
-            zset.scores(&hashed.collect::<SmallVec<[_; SOUGHT_MAX]>>())
+            zset.scores(&hashed.collect::<SmallVec<_, SOUGHT_MAX>>())
         });
         for score in &scores[..members.len()] {
             reply_score(cx.out, &cx.config, *score);

@@ -118,8 +118,8 @@ pub(in crate::command) struct Task {
     pub(in crate::command) entry: &'static Entry,
     pub(in crate::command) user: Arc<Identity>,
     pub(in crate::command) namespace: Option<Namespace>,
-    pub(in crate::command) argv: Vec<SmallVec<[u8; 24]>>,
-    also_locked: SmallVec<[u16; 1]>,
+    pub(in crate::command) argv: Vec<SmallVec<u8, 24>>,
+    also_locked: SmallVec<u16, 1>,
     _pairs: Vec<SlotPair>,
     pub(in crate::command) serve: Serve,
     partial: Option<Arc<Partial>>,
@@ -146,8 +146,8 @@ impl Task {
     }
 
     /// The slots to lock when `key` is ready, ascending and distinct.
-    pub(in crate::command) fn slots(&self, key: &[u8]) -> SmallVec<[u16; 2]> {
-        let mut slots: SmallVec<[u16; 2]> = self.also_locked.as_slice().into();
+    pub(in crate::command) fn slots(&self, key: &[u8]) -> SmallVec<u16, 2> {
+        let mut slots: SmallVec<u16, 2> = self.also_locked.as_slice().into();
         slots.push(key_slot(key));
         slots.sort_unstable();
         slots.dedup();
@@ -190,7 +190,7 @@ impl Context<'_> {
             entry: self.entry,
             user: self.session.user.clone(),
             namespace: self.session.namespace(),
-            argv: argv.iter().map(|word| SmallVec::from_slice(word)).collect(),
+            argv: argv.iter().map(|word| SmallVec::from_slice_copy(word)).collect(),
             also_locked,
             _pairs: pairs,
             serve: block.serve,

@@ -316,7 +316,7 @@ impl<'t> Applier<'t> {
             let before = stand_in(self.padding).ok_or_else(|| self.out_of_step(input))?;
             bytes = Cow::Owned([&before[..], &input[..consumed]].concat());
         }
-        let argv: SmallVec<[&[u8]; 16]> = framing.argv(input).iter().collect();
+        let argv: SmallVec<&[u8], 16> = framing.argv(input).iter().collect();
         self.check(batch, &argv)?;
         let series = framing.series(input, consumed);
         self.request(batch, &bytes, &argv, series.as_ref())?;

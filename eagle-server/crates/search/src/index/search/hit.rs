@@ -5,7 +5,7 @@ use crate::schema::FieldId;
 use smallvec::SmallVec;
 
 /// Distances, each after its position in the query's list.
-pub type Distances = SmallVec<[(usize, f64); 1]>;
+pub type Distances = SmallVec<(usize, f64), 1>;
 
 /// The value by which a field sorts.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]

@@ -124,7 +124,7 @@ impl<'a> Operator<'a> {
                 if let Some(proximity) = proximity {
                     lists.resize(children.len(), Vec::new());
                     for document in std::mem::replace(matched, Bits::EMPTY).documents(base) {
-                        let mut all = SmallVec::<[&[u32]; 8]>::new();
+                        let mut all = SmallVec::<&[u32], 8>::new();
                         for (child, list) in children.iter_mut().zip(lists.iter_mut()) {
                             child.sorted_positions(document, list, budget)?;
                             all.push(list);

@@ -22,7 +22,7 @@ pub fn expand(
     found: &mut Vec<u32>,
 ) -> Result<(), Error> {
     let Dictionary { count, terms, .. } = *dictionary;
-    let mut prefix = SmallVec::<[u8; 64]>::from_slice(&group.0);
+    let mut prefix = SmallVec::<u8, 64>::from_slice_copy(&group.0);
     prefix.extend_from_slice(pattern.prefix());
     let mut at = partition(0..count, |at| terms.get(at) < &prefix[..]);
     let cost = match pattern {
