@@ -1,11 +1,10 @@
 //! A node's *ancestry* records where its data came from: the node's earlier replication IDs, and the servers that it has replicated with.
 //! It is the part of the node's [position](eagle_base::position) that must survive the loss of the data.
 //!
-//! A node stores its ancestry in `<dbfilename>.ancestry`, and a primary sends it to its replicas. Both use the formats of release 0.4.0.
+//! A node stores its ancestry in `<dbfilename>.ancestry`, and a primary sends it to its replicas.
 
-use eagle_base::position::{Cause, Position};
+use eagle_base::position::Position;
 use std::fmt;
-use xxhash_rust::xxh3::xxh3_128;
 
 /// The capability that a replica announces with `REPLCONF capa`. A primary that knows this capability replies with its [`Ancestry`].
 pub(crate) const CAPABILITY: &[u8] = b"eagledb-ancestry";
@@ -59,26 +58,21 @@ impl Ancestry {
         })
     }
 
+    /// A primary's reply. The second field is unused, but replicas find the later fields by their places.
     pub fn reply(&self) -> String {
         let (family, position, primary) = (self.family, &self.position, self.primary);
-        format!("OK {family:x} {:x} {position} {primary:x}", self.origin())
-    }
-
-    /// Returns the number that replicas of release 0.4.0 use to detect a loss of data on their primary. They compare their data with the
-    /// primary's only when this number has changed. It changes with every new replication ID, unless a failover has caused that ID.
-    fn origin(&self) -> u128 {
-        let mut ids = self.position.terms.iter().map(|(id, _)| id.as_str());
-        let is_failover = |id| matches!(Cause::of(id), Some(Cause::Failover | Cause::Lossless));
-        xxh3_128(ids.rfind(|id| !is_failover(id)).unwrap_or("").as_bytes())
+        format!("OK {family:x} 0 {position} {primary:x}")
     }
 }
 
+/// The text of the file. Two of its numbers stand for flags: `origin` equals the pool's ID if `is_reloaded`, and `accepted` is 0 if
+/// `must_keep`.
 impl fmt::Display for Ancestry {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let origin = if self.is_reloaded {
             self.pool
         } else {
-            self.origin()
+            !self.pool
         };
         let accepted = if self.must_keep { 0 } else { origin };
         for number in [
@@ -97,4 +91,41 @@ impl fmt::Display for Ancestry {
 
 fn hex(word: Option<&str>) -> Option<u128> {
     u128::from_str_radix(word?, 16).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sent_part() -> Ancestry {
+        Ancestry {
+            family: 0xf,
+            primary: 0xb,
+            position: Position::parse(&format!("50,{}:64", "a".repeat(40))).unwrap(),
+            ..Ancestry::default()
+        }
+    }
+
+    #[test]
+    fn the_file_keeps_both_flags() {
+        for (is_reloaded, must_keep) in [(false, false), (false, true), (true, false), (true, true)]
+        {
+            let ancestry = Ancestry {
+                pool: 7,
+                is_reloaded,
+                must_keep,
+                ..sent_part()
+            };
+            let text = ancestry.to_string();
+            assert!(Ancestry::parse(&text) == Some(ancestry), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_reply_has_the_four_fields_that_replicas_count() {
+        let ancestry = sent_part();
+        let reply = format!("+{}", ancestry.reply());
+        assert_eq!(reply, format!("+OK f 0 {} b", ancestry.position));
+        assert!(Ancestry::parse_reply(reply.as_bytes()) == Some(ancestry));
+    }
 }

@@ -2,7 +2,7 @@
 
 use crate::Cluster;
 use crate::state::forming::{self, Line, Lookup};
-use eagle_base::config::Settings;
+use eagle_base::config::Config;
 use eagle_base::config::topic::forming::Seed;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
@@ -17,12 +17,12 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 const OWN_NAME: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 1));
 
 /// Applies `cluster-form`, if it is set. Call it inside the runtime of the bus, before the bus runs.
-pub fn start(cluster: Option<&Arc<Cluster>>, settings: &Settings) -> Result<(), String> {
-    let Some(formation) = &settings.added.forming.cluster_form else {
+pub fn start(cluster: Option<&Arc<Cluster>>, settings: &Config) -> Result<(), String> {
+    let Some(formation) = &settings.forming.cluster_form else {
         return Ok(());
     };
     let cluster = cluster.ok_or("cluster-form needs cluster-enabled yes")?;
-    if settings.added.lossless.cluster_witness {
+    if settings.lossless.cluster_witness {
         return Err(
             "cluster-form gives a node data, so it cannot be used with cluster-witness".to_owned(),
         );
@@ -30,10 +30,10 @@ pub fn start(cluster: Option<&Arc<Cluster>>, settings: &Settings) -> Result<(), 
     let line = Line {
         shards: formation.shards,
         replicas: formation.replicas,
-        zone: settings.config.process.availability_zone.clone(),
+        zone: settings.process.availability_zone.clone(),
     };
     cluster.act(|state, _| forming::begin(state, &line));
-    let bound = settings.config.network.bind.iter();
+    let bound = settings.network.bind.iter();
     let own_ip = own_ip(bound.map(|address| address.host.as_str()));
     tokio::spawn(watch(
         cluster.clone(),

@@ -92,13 +92,11 @@ pub trait Listener: Send + Sync {
     }
 
     /// An earlier release's name for `become_primary`. The cluster does not call it.
-    #[doc(hidden)]
     fn lead(&self, flush: bool) {
         self.become_primary(flush);
     }
 
     /// The replication offset, as the first release asks for it. The cluster does not call it.
-    #[doc(hidden)]
     fn offset(&self) -> u64 {
         self.replication().offset
     }
@@ -261,13 +259,11 @@ impl Cluster {
 
     /// A count that grows, with the state locked, before each step that may change it. While the count is the one that a
     /// [`look`](Cluster::look) has seen, the state is too.
-    #[doc(hidden)]
     pub fn changes(&self) -> u64 {
         self.changes.load(Ordering::SeqCst)
     }
 
     /// Reads the state, unless it stays locked for a moment, as it does while `nodes.conf` is written to a disk that hangs.
-    #[doc(hidden)]
     pub fn try_look<R>(&self, look: impl FnOnce(&ClusterState) -> R) -> Option<R> {
         const WAIT_MAX: std::time::Duration = std::time::Duration::from_millis(500);
         Some(look(&self.inner.try_lock_for(WAIT_MAX)?.state))
@@ -279,7 +275,6 @@ impl Cluster {
     }
 
     /// Bytes in the queues of all links, for INFO.
-    #[doc(hidden)]
     pub fn all_link_bytes(&self) -> u64 {
         self.links.all_queued_bytes()
     }

@@ -8,7 +8,7 @@ use super::lossless::Rules;
 use super::state::{ClusterState, Config as StateConfig, PreferredEndpoint, Profile, forming};
 use super::{Cluster, Ports, SLOT_COUNT, SlotCleaner, SlotSet, TopologySource, self_test};
 use eagle_base::clock::steady_ms;
-use eagle_base::config::{Config, Differences, EndpointType, Settings};
+use eagle_base::config::{Config, Differences, EndpointType};
 use eagle_base::process::socket;
 use eagle_core::store::Keyspace;
 use eagle_tls::LiveTls;
@@ -143,7 +143,6 @@ pub fn apply_config(cluster: &Arc<Cluster>, config: &Config) -> Result<(), Strin
 }
 
 /// The directives of [`apply_profile`].
-#[doc(hidden)]
 pub const PROFILE_DIRECTIVES: &[&str] = &[
     "availability-zone",
     "cluster-announce-client-ipv4",
@@ -158,9 +157,8 @@ pub const PROFILE_DIRECTIVES: &[&str] = &[
 ];
 
 /// Applies the directives that came after Redis 7.0. Call it at the start, and when they change.
-#[doc(hidden)]
-pub fn apply_profile(cluster: &Arc<Cluster>, settings: &Settings) {
-    let added = &settings.added.heartbeats;
+pub fn apply_profile(cluster: &Arc<Cluster>, settings: &Config) {
+    let added = &settings.heartbeats;
     let profile = Profile {
         human_name: HumanName::parse(added.cluster_announce_human_nodename.as_bytes())
             .unwrap_or_default(),
@@ -171,14 +169,14 @@ pub fn apply_profile(cluster: &Arc<Cluster>, settings: &Settings) {
                 plain: added.cluster_announce_client_port,
                 tls: added.cluster_announce_client_tls_port,
             },
-            zone: settings.config.process.availability_zone.as_str().into(),
+            zone: settings.process.availability_zone.as_str().into(),
             ..Details::default()
         },
         forget_ms: added.cluster_blacklist_ttl.saturating_mul(1000),
         manual_timeout_ms: added.cluster_manual_failover_timeout,
         ping_interval_ms: Some(added.cluster_ping_interval).filter(|ms| *ms != 0),
         gossip_percent: added.cluster_message_gossip_perc as usize,
-        dialect: Differences::of(&settings.config),
+        dialect: settings.dialect(),
     };
     cluster.act(|state, _| state.set_profile(profile));
 }

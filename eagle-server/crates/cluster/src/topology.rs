@@ -221,7 +221,6 @@ impl Topology {
     }
 
     /// Whether `slot` is being moved from or to this node, or its primary.
-    #[doc(hidden)]
     pub fn is_open_in_shard(&self, slot: u16) -> bool {
         self.is_open(slot) || self.open_at_primary.contains_key(&slot)
     }

@@ -44,9 +44,6 @@ pub enum Message {
     Compare,
     /// The answer to that.
     Position(Report),
-    /// A replica's answer to `Compare` in the format of release 0.4.0 and earlier: whether its data is intact, its replication offset, and
-    /// its number of keys.
-    Holds(bool, u64, u64),
     /// To one replica: the primary asks it to take over now.
     Succeed,
     /// A node that acts as a sentinel sends this to every other node. It has the port at which clients reach the sender's
@@ -80,9 +77,6 @@ impl Message {
             Message::Compare => "compare".to_owned(),
             Message::Incomplete => "incomplete".to_owned(),
             Message::Position(report) => format!("position {report}"),
-            Message::Holds(is_intact, offset, keys) => {
-                format!("holds {} {offset} {keys}", flag(is_intact))
-            }
             Message::Succeed => "succeed".to_owned(),
             Message::SentinelPort(port) => format!("sentinel {port}"),
         };
@@ -93,7 +87,7 @@ impl Message {
         }
     }
 
-    /// `None` for a malformed message, or one of a later version.
+    /// `None` for a malformed or unknown message. Release 0.6.0 sends an unknown one, `holds`, after each `position`.
     pub fn parse(payload: &[u8]) -> Option<Message> {
         if payload.len() > BYTES_MAX {
             return None;
@@ -134,11 +128,6 @@ impl Message {
             ["compare"] => Message::Compare,
             ["incomplete"] => Message::Incomplete,
             ["position", report] => Message::Position(Report::parse(report)?),
-            ["holds", is_intact, offset, keys] => Message::Holds(
-                parse_flag(is_intact)?,
-                offset.parse().ok()?,
-                keys.parse().ok()?,
-            ),
             ["succeed"] => Message::Succeed,
             ["sentinel", port] => Message::SentinelPort(port.parse().ok()?),
             ["standing", is_complete] => Message::Standing {
@@ -194,7 +183,6 @@ mod tests {
             Message::Standing { is_complete: true },
             Message::Incomplete,
             Message::Position(Report::parse(&format!("1/7/50,{}:64", "a".repeat(40))).unwrap()),
-            Message::Holds(true, 64, 7),
         ] {
             let Body::Module { payload, .. } = message.body() else {
                 panic!("{message:?} is no module message");

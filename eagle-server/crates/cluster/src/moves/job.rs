@@ -100,7 +100,6 @@ pub struct Job {
     /// The source has said that it has no data on disk.
     pub source_is_unsaved: AtomicBool,
     /// An operator has cancelled the export after the grant. It ends if the source gets the slots back.
-    #[doc(hidden)]
     pub is_unwanted: AtomicBool,
     /// Keeps writers of the slots waiting. It is kept here so that it outlasts the thread when the server shuts down.
     pub pause: Mutex<Option<SlotClaim>>,

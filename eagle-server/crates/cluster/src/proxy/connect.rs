@@ -66,16 +66,11 @@ pub(super) async fn connect(
     if let Some(text) = error_text(&answer).filter(|text| text.starts_with("NOAUTH")) {
         return Err(ConnectError::Refused(text));
     }
-    // EagleDB 0.2.0 knows the command, but not this word.
-    let is_older = answer.starts_with(b"-ERR syntax error");
     let answer = client.receive_short().await?;
     let name = match error_text(&answer) {
         Some(text) => Err(text),
         None => ConnectionName::parse(&answer).ok_or_else(|| "no name".to_owned()),
     };
-    if is_older {
-        client.call(&[b"CLIENT", b"ROUTING", b"REDIRECT"]).await?;
-    }
     // This comes last, because the namespace's user may lack permission for the commands above.
     if let Some(namespace) = dialect.namespace {
         let name = namespace.name().as_bytes();

@@ -89,7 +89,6 @@ impl Equivalent<LaneKey> for LaneRef<'_> {
 #[derive(Debug, Default)]
 pub struct ProxyShared {
     /// How many links are in use. Earlier releases have this field in `Node`.
-    #[doc(hidden)]
     pub proxy_links: Arc<AtomicUsize>,
     pub(super) fences: Fences,
 }

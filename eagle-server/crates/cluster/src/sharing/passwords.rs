@@ -91,23 +91,19 @@ impl Passwords {
         }
     }
 
-    /// Whether the node `id` wants the bus secret that this node wants. Release 0.5.0 tells that only if its passwords are the same too.
+    /// Whether the node `id` has told that it wants the bus secret that this node wants.
     pub fn wants_same_secret(&self, id: &NodeId) -> bool {
-        match self.peer_credentials.get(id) {
-            Some(theirs) => theirs.secret == self.credentials.secret,
-            None => self.peers.get(id) == Some(&self.own),
-        }
+        let theirs = self.peer_credentials.get(id);
+        theirs.is_some_and(|it| it.secret == self.credentials.secret)
     }
 
-    /// Whether the node `id` wants the `requirepass` that this node wants.
+    /// Whether the node `id` has told that it wants the `requirepass` that this node wants.
     pub fn wants_same_password(&self, id: &NodeId) -> bool {
-        match self.peer_credentials.get(id) {
-            Some(theirs) => theirs.password == self.credentials.password,
-            None => self.peers.get(id) == Some(&self.own),
-        }
+        let theirs = self.peer_credentials.get(id);
+        theirs.is_some_and(|it| it.password == self.credentials.password)
     }
 
-    /// Whether the default user has other passwords at the node `id`. False for a node that has sent no digest, as version 0.1.0 does not.
+    /// Whether the default user has other passwords at the node `id`. False for a node that has sent no digest.
     pub fn differ_at(&self, id: &NodeId) -> bool {
         self.peers.get(id).is_some_and(|digest| *digest != self.own)
     }

@@ -94,11 +94,6 @@ impl Spread {
         (new, bytes)
     }
 
-    /// Whether a node with this digest has the same entries. Released versions give indexes the hash of all entries.
-    pub fn has_digest(&self, digest: u64) -> bool {
-        digest == self.digest() || digest == xxh3_64(&self.entries())
-    }
-
     /// All entries, encoded.
     pub fn entries(&self) -> Vec<u8> {
         wire::entries(&self.catalogue)

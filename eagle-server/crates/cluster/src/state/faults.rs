@@ -22,13 +22,11 @@ pub struct Faults {
 
 impl ClusterState {
     /// The faults, to be switched on or off.
-    #[doc(hidden)]
     pub fn faults(&mut self) -> &mut Faults {
         &mut self.faults
     }
 
     /// Closes the links of one direction, or of both: those of one node, or of all nodes.
-    #[doc(hidden)]
     pub fn kill_links(
         &mut self,
         direction: Option<Direction>,

@@ -46,7 +46,7 @@ impl Default for Profile {
             manual_timeout_ms: 5000,
             ping_interval_ms: None,
             gossip_percent: 10,
-            dialect: Differences::column(Dialect::Redis70),
+            dialect: Dialect::Redis70.differences(),
         }
     }
 }
@@ -69,7 +69,6 @@ impl ClusterState {
     }
 
     /// The `availability-zone` of a node, if it has announced one.
-    #[doc(hidden)]
     pub fn zone_of(&self, id: &NodeId) -> Option<&str> {
         let zone = &*self.node(self.lookup(id)?).details.zone;
         (!zone.is_empty()).then_some(zone)

@@ -226,7 +226,6 @@ impl ClusterState {
     }
 
     /// The slots that this node, or its primary, is moving key by key.
-    #[doc(hidden)]
     pub fn open_slots(&self) -> BTreeMap<u16, OpenSlot> {
         let mut open_slots = BTreeMap::new();
         for (slot, source) in &self.slots.importing_from {

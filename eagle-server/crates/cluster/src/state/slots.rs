@@ -97,7 +97,6 @@ impl ClusterState {
 
     /// Returns the slots that their recorded owner no longer claims. Slots that this node is importing are left out, because it ignores the
     /// claims of other nodes for those slots.
-    #[doc(hidden)]
     pub fn unclaimed_slots(&self) -> SlotSet {
         let unclaimed = self.slots.owner_not_claiming.iter();
         unclaimed

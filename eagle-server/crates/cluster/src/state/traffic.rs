@@ -33,7 +33,6 @@ impl Traffic {
 
 impl ClusterState {
     /// `CONFIG RESETSTAT`. Only Valkey resets the counters of the bus.
-    #[doc(hidden)]
     pub fn reset_counters(&mut self) {
         if self.profile.dialect.resets_bus_counters {
             self.counters = Counters::default();

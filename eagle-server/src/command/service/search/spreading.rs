@@ -70,10 +70,10 @@ pub(in crate::command) async fn answer(
 ) -> Result<Offer, CommandError> {
     settle(node).await?;
     let spread = &node.services().search.definitions().read().spread;
-    let (digest, entries) = match asked {
-        Some(digest) if spread.has_digest(digest) => (digest, Vec::new()),
-        Some(_) => (spread.digest(), spread.entries()),
-        None => (spread.digest(), Vec::new()),
+    let digest = spread.digest();
+    let entries = match asked {
+        Some(theirs) if theirs != digest => spread.entries(),
+        _ => Vec::new(),
     };
     Ok(Offer { digest, entries })
 }
@@ -96,12 +96,7 @@ pub(in crate::command) async fn exchange(
         peers::check_known(node, peer.id)
             .and_then(|()| shared.merge(&theirs.entries))
             .map_err(Failure::Refused)?;
-        let agrees = !theirs.entries.is_empty() && shared.spread.has_digest(theirs.digest);
-        Ok(if agrees {
-            shared.spread.digest()
-        } else {
-            theirs.digest
-        })
+        Ok(theirs.digest)
     };
     let differs = |outcome: &Result<u64, Failure>| {
         outcome

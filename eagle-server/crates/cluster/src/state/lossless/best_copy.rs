@@ -45,8 +45,6 @@ pub(super) struct Comparison {
     pub own: Option<Report>,
     /// True if this replica's primary has asked for a report on this node's data, and has not got it yet.
     is_asked: bool,
-    /// The nodes that have reported their replication IDs as well as their offset. Nodes of earlier releases report only an offset.
-    exact: BTreeSet<NodeId>,
     /// The tick at which this primary began to compare its data with its replicas.
     began_tick: u64,
     /// The nodes that were marked as failed when the comparison began.
@@ -112,7 +110,6 @@ impl ClusterState {
     pub(super) fn end_comparison(&mut self) {
         let comparison = &mut self.lossless.comparison;
         comparison.answers.clear();
-        comparison.exact.clear();
         comparison.own = None;
         if let Some(position) = comparison.lost_at.take() {
             self.note_promoted_at(position.end());
@@ -193,8 +190,6 @@ impl ClusterState {
         if let (true, Some(own), Some(primary)) = (is_asked, &own, self.me().primary) {
             let id = self.node(primary).id;
             self.tell(id, &Message::Position(own.clone()));
-            let (is_intact, offset, keys) = (own.is_intact, own.position.end(), own.keys);
-            self.tell(id, &Message::Holds(is_intact, offset, keys));
         }
         self.lossless.comparison.own = own;
     }
@@ -214,23 +209,9 @@ impl ClusterState {
     }
 
     pub(super) fn on_position(&mut self, sender: NodeId, report: Report) {
-        if self.lossless.comparison.lost_at.is_some() {
-            self.lossless.comparison.exact.insert(sender);
-            self.note_answer(sender, report);
+        if self.lossless.comparison.lost_at.is_none() {
+            return;
         }
-    }
-
-    /// Handles a replica's report on its data in the format of earlier releases, which has an offset but no replication IDs. A current
-    /// replica sends both formats, so this report is ignored if the sender has already sent the exact one.
-    pub(super) fn on_holds(&mut self, sender: NodeId, is_intact: bool, offset: u64, keys: u64) {
-        if !self.lossless.comparison.exact.contains(&sender)
-            && let Some(report) = self.report_of_offset(&sender, is_intact, offset, keys)
-        {
-            self.note_answer(sender, report);
-        }
-    }
-
-    fn note_answer(&mut self, sender: NodeId, report: Report) {
         let is_unreadable = report.is_unreadable();
         let before = self.lossless.comparison.answers.insert(sender, report);
         if before.is_some_and(|it| it.is_unreadable()) != is_unreadable {
@@ -242,13 +223,8 @@ impl ClusterState {
     ///
     /// A node that was not a working replica of this primary may have writes of the old primary that the shard has discarded. So its offset
     /// counts only up to the offset at which this primary was promoted.
-    fn report_of_offset(
-        &self,
-        id: &NodeId,
-        is_intact: bool,
-        offset: u64,
-        keys: u64,
-    ) -> Option<Report> {
+    fn report_of_offset(&self, id: &NodeId, offset: u64) -> Option<Report> {
+        let has_data = offset != 0;
         let comparison = &self.lossless.comparison;
         let own = comparison.lost_at.clone()?;
         let was_working = comparison.replicas.contains(id) && !comparison.failed.contains(id);
@@ -262,8 +238,8 @@ impl ClusterState {
         }
         Some(Report {
             position,
-            keys,
-            is_intact: is_intact && fork.is_none(),
+            keys: has_data.into(),
+            is_intact: has_data && fork.is_none(),
         })
     }
 
@@ -275,10 +251,7 @@ impl ClusterState {
             _ if node.primary != Some(self.myself) => return None,
             true => comparison.answers.get(&node.id)?.clone(),
             // Redis and Valkey report only their replication offset, which is in the header of each bus message.
-            false => {
-                let has_data = node.offset != 0;
-                self.report_of_offset(&node.id, has_data, node.offset, has_data.into())?
-            }
+            false => self.report_of_offset(&node.id, node.offset)?,
         };
         report.is_intact &= !comparison.failed.contains(&node.id);
         Some(report)

@@ -102,7 +102,6 @@ impl ClusterState {
     }
 
     /// The outcome of an import's claim: `Done` if this node may serve the slots. Any result but `Open` ends the move.
-    #[doc(hidden)]
     pub fn settle_import(&mut self, name: NodeId) -> Handover {
         let handover = match self.claim_step(name) {
             Some(Step::Wanted | Step::Made) => return Handover::Open,

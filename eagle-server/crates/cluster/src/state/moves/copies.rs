@@ -46,7 +46,6 @@ impl ClusterState {
 
     /// The slots that a primary announces to its replicas: those with copies, and those being exported. A replica that
     /// joins during the handover may not see the exported slots change their owner.
-    #[doc(hidden)]
     pub fn copies_to_announce(&self) -> SlotSet {
         let mut copies = self.copies_in_use();
         let leaving = self.moves().iter().filter(|one| one.stage.is_outgoing());

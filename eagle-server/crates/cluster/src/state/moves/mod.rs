@@ -277,7 +277,6 @@ impl ClusterState {
     }
 
     /// Grants the slots (rule 1) to a target that follows rule 2.
-    #[doc(hidden)]
     pub fn grant_to_confirming(&mut self, name: NodeId, now_ms: u64) -> Result<(), &'static str> {
         self.now_ms = now_ms;
         let safe_until_ms = now_ms + self.fresh_ms();

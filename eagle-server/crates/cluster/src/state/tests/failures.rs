@@ -49,7 +49,7 @@ fn the_dialect_decides_whether_a_failed_node_gets_more_reports() {
     for (dialect, reports) in [(Dialect::Redis80, 1), (Dialect::Valkey91, 0)] {
         let mut bench = three_voters();
         bench.state.set_profile(Profile {
-            dialect: Differences::column(dialect),
+            dialect: dialect.differences(),
             ..Profile::default()
         });
         bench.say(1, &Body::Fail(id(b'a')));
