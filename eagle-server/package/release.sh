@@ -36,9 +36,13 @@ check_commit() {
   [[ $("$@" --version) == *"$(git rev-parse HEAD | cut -c -8)"* ]] || fail "${*: -1} is of another commit"
 }
 
+# Prints the changelog's section for this version, without its heading.
+changes() { awk -v heading="## $version" '/^## / { inside = $0 == heading; next } inside' eagle-server/docs/changelog.md; }
+
 check_inputs() {
   local tool architecture
   grep -qxF "version = \"$version\"" Cargo.toml || fail "Cargo.toml has another version than $version"
+  [[ -n $(changes) ]] || fail "the changelog has no section for $version"
   [[ -z $(git status --porcelain) ]] || fail "the checkout has changes that are not committed"
   [[ ! -e $out ]] || fail "$out exists already"
   [[ " ${architectures[*]} " == *" $own "* ]] || fail "ARCHITECTURES lacks this machine's, $own"
@@ -99,9 +103,12 @@ Built from commit $(git rev-parse HEAD). Check the files with \`sha256sum --chec
   registry.
 - \`alerts.yml\` has rules for Prometheus, and \`grafana.json\` a dashboard.
 
+## Changes
+
+The manual has the procedure for an upgrade in \`upgrading.md\`, and the upgrade steps of earlier releases in \`changelog.md\`.
 END
   # The links lead to other pages of the manual, which are not beside the notes.
-  sed -E '/^<!--/d; s/^#+ /#&/; s/\[([^]]*)\]\([^)]*\)/\1/g' eagle-server/docs/upgrading.md >>"$files/NOTES.md"
+  changes | sed -E '/^<!--/d; s/\[([^]]*)\]\([^)]*\)/\1/g' >>"$files/NOTES.md"
 }
 
 make_checksums() {
