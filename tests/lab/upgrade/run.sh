@@ -2,7 +2,7 @@
 # Starts six nodes of a release, with replicas, lossless failover and shared users and settings. Upgrades them to this
 # checkout with `eagledb cluster upgrade --to-version` while clients write, and fails if an acknowledged write is lost.
 #
-# usage: tests/lab/upgrade/run.sh [COMMIT]      (2eb158e or later; by default the last release in eagle-core/FORMAT.md)
+# usage: tests/lab/upgrade/run.sh [COMMIT]      (1fe4b59f or later; by default the last release in eagle-core/FORMAT.md)
 #   EAGLEDB_OLD_BIN  a binary of the release; by default build.sh builds one from git
 #   EAGLEDB_BIN      the new binary; by default the workspace's own is built
 #   EAGLEDB_PRESET   durable or cache, for a release that has presets; by default none

@@ -18,6 +18,7 @@ mod namespace;
 mod node_flags;
 mod node_id;
 pub mod outbound;
+pub mod outdated;
 pub mod proxy;
 pub mod route;
 pub mod seeds;

@@ -143,6 +143,11 @@ impl Topology {
             .map(|(index, node)| (NodeIndex(index as u16), node))
     }
 
+    /// Whether a node is an [outdated](crate::outdated) EagleDB, according to its last heartbeat.
+    pub fn is_outdated(&self, index: NodeIndex) -> bool {
+        self.details[usize::from(index.0)].is_outdated
+    }
+
     /// The owner of `slot`, if it has one.
     pub fn owner(&self, slot: u16) -> Option<NodeIndex> {
         let owner = *self.owners.get(usize::from(slot))?;
@@ -284,8 +289,8 @@ impl Topology {
     }
 }
 
-/// Whether a node keeps the keyspace events of replayed changes from other nodes that subscribe. Redis, Valkey and EagleDB up to 0.5.0 do
-/// not, so as replicas they would repeat the events of their primary.
+/// Whether a node keeps the keyspace events of replayed changes from other nodes that subscribe. Redis and Valkey do not, so as replicas
+/// they would repeat the events of their primary.
 pub fn sends_only_own_events(topology: &Topology, index: NodeIndex) -> bool {
     topology.details[usize::from(index.0)].sends_only_own_events
 }

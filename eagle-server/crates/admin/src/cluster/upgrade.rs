@@ -11,6 +11,8 @@ use crate::peer::Peer;
 use crate::seed::ClusterSeed;
 use crate::waiting::{self, wait_for};
 use clap::Args;
+use eagle_cluster::outdated::{WAY_OUT, is_outdated};
+use std::fmt::Display;
 use std::process::Command;
 use std::time::Duration;
 
@@ -96,14 +98,18 @@ impl Upgrade {
     fn plan(&self) -> Result<Vec<Member>, Failure> {
         let layout = self.layout()?;
         layout.check_health(&self.access)?;
-        let mut due = Vec::new();
+        let mut servers = Vec::new();
         for member in &layout.members {
-            let mut peer = self.peer(&member.address);
-            if self.to_version.as_deref() == Some(peer.section("server")?.product().1) {
+            servers.push((member, self.peer(&member.address).section("server")?));
+        }
+        refuse_outdated((servers.iter()).map(|(member, info)| (&member.address, info.product())))?;
+        let mut due = Vec::new();
+        for (member, info) in servers {
+            if self.to_version.as_deref() == Some(info.product().1) {
                 continue;
             }
             self.stand_in(&layout, member)?;
-            self.carried(&mut peer)?;
+            self.carried(&mut self.peer(&member.address))?;
             due.push(member.clone());
         }
         // Upgrade replicas first: a new replica understands an old primary, but the reverse is less certain.
@@ -278,6 +284,24 @@ impl Upgrade {
     }
 }
 
+/// Fails if a node is too old for a rolling upgrade. Each node comes with its product and version.
+fn refuse_outdated<'a>(
+    nodes: impl IntoIterator<Item = (impl Display, (&'a str, &'a str))>,
+) -> Result<(), Failure> {
+    let outdated: Vec<String> = (nodes.into_iter())
+        .filter(|(_, (product, version))| *product == "EagleDB" && is_outdated(version))
+        .map(|(address, (_, version))| format!("{address} ({version})"))
+        .collect();
+    if outdated.is_empty() {
+        return Ok(());
+    }
+    fail(format!(
+        "these nodes are too old for a rolling upgrade to this version: {}. {WAY_OUT} For the upgrade to 0.6.0, use `eagledb \
+         cluster upgrade` of 0.6.0.",
+        outdated.join(", ")
+    ))
+}
+
 /// Runs the `--restart` command. The address is passed in the environment, so that the shell never interprets an
 /// address that a node announces.
 fn run_shell(command: &str, node: &Address) -> Result<(), Failure> {
@@ -291,5 +315,29 @@ fn run_shell(command: &str, node: &Address) -> Result<(), Failure> {
     match status.success() {
         true => Ok(()),
         false => fail(format!("the command of --restart has failed ({status})")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_eagledb_before_0_6_0_is_refused() {
+        let fit = [
+            ("a:1", ("EagleDB", "0.6.0")),
+            ("a:2", ("EagleDB", "0.10.0")),
+            ("a:3", ("EagleDB", "1.0.0")),
+            ("a:4", ("Redis", "7.0.15")),
+        ];
+        assert!(refuse_outdated(fit).is_ok());
+        let old = [("b:1", ("EagleDB", "0.5.0")), ("b:2", ("EagleDB", "0.1.0"))];
+        let text = refuse_outdated(fit.into_iter().chain(old))
+            .unwrap_err()
+            .to_string();
+        assert!(
+            text.contains(": b:1 (0.5.0), b:2 (0.1.0). First upgrade"),
+            "{text}"
+        );
     }
 }

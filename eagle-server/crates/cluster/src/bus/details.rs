@@ -23,6 +23,8 @@ pub(crate) struct Details {
     pub zone: Box<str>,
     /// See [`crate::sends_only_own_events`]. This is a flag of the header, and no extension.
     pub sends_only_own_events: bool,
+    /// The node is an [outdated](crate::outdated) EagleDB. The flags of the header show this too.
+    pub is_outdated: bool,
 }
 
 impl Details {

@@ -163,6 +163,16 @@ impl Node {
         }
     }
 
+    /// The IP address and client port, for a log line.
+    pub fn address(&self) -> String {
+        let Node { ip, port, .. } = self;
+        if ip.as_str().contains(':') {
+            format!("[{ip}]:{port}")
+        } else {
+            format!("{ip}:{port}")
+        }
+    }
+
     pub fn is_primary(&self) -> bool {
         self.flags.contains(NodeFlags::PRIMARY)
     }

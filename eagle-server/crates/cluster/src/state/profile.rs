@@ -3,18 +3,20 @@
 //! Details go only to nodes that know their extensions. Other nodes log a warning for each heartbeat, and Redis 8 would take
 //! the IPv4 address for its internal secret. Details are not saved: each heartbeat repeats them.
 
+use super::effect::LogLevel;
 use super::node::{Node, NodeKey};
 use super::open::ClusterState;
 use crate::address::HumanName;
 use crate::bus::details::Details;
 use crate::bus::{Extension, Header, MessageFlags};
+use crate::outdated::WAY_OUT;
 use crate::{NodeFlags, NodeId};
 use eagle_base::config::{Dialect, Differences};
 
 /// In each message of EagleDB: the sender knows all extensions of details. Redis and Valkey use only the three lowest flags.
 pub(super) const TAKES_DETAILS: MessageFlags = MessageFlags(0x40);
 
-/// In each message of EagleDB after 0.5.0: the sender [sends only its own events](crate::sends_only_own_events).
+/// In each message of EagleDB since 0.6.0: the sender [sends only its own events](crate::sends_only_own_events).
 pub(super) const SENDS_ONLY_OWN_EVENTS: MessageFlags = MessageFlags(0x20);
 
 /// A flag that Valkey sets in its headers since 8.0, the version that brought the addresses for clients.
@@ -91,12 +93,18 @@ impl ClusterState {
         header: &Header,
         extensions: &[Extension],
     ) {
+        let is_eagledb = header.message_flags.contains(TAKES_DETAILS);
+        let sends_only_own_events = header.message_flags.contains(SENDS_ONLY_OWN_EVENTS);
         let details = Details {
-            sends_only_own_events: header.message_flags.contains(SENDS_ONLY_OWN_EVENTS),
+            sends_only_own_events,
+            is_outdated: is_eagledb && !sends_only_own_events,
             ..Details::read(extensions)
         };
+        if details.is_outdated && !self.node(key).details.is_outdated {
+            self.warn_of_outdated(key);
+        }
         let node = self.node_mut(key);
-        node.takes = if header.message_flags.contains(TAKES_DETAILS) || !details.zone.is_empty() {
+        node.takes = if is_eagledb || !details.zone.is_empty() {
             Takes::All
         } else if header.flags.contains(VALKEY_8) {
             Takes::Addresses
@@ -109,13 +117,23 @@ impl ClusterState {
         }
     }
 
+    /// The bus does not tell a node's version, so the warning gives the range.
+    fn warn_of_outdated(&mut self, key: NodeKey) {
+        let node = self.node(key);
+        let text = format!(
+            "Node {} ({}) runs EagleDB 0.5.0 or earlier, which cannot be in one cluster with this version. {WAY_OUT}",
+            node.id,
+            node.address()
+        );
+        self.log(LogLevel::Warning, text);
+    }
+
     /// A node in a log line: its ID, and its name or else its address.
     pub(super) fn named(&self, key: NodeKey) -> String {
-        let Node { id, ip, port, .. } = self.node(key);
-        match self.node(key).human_name.as_str() {
-            "" if ip.as_str().contains(':') => format!("{id} ([{ip}]:{port})"),
-            "" => format!("{id} ({ip}:{port})"),
-            name => format!("{id} ({name})"),
+        let node = self.node(key);
+        match node.human_name.as_str() {
+            "" => format!("{} ({})", node.id, node.address()),
+            name => format!("{} ({name})", node.id),
         }
     }
 }
