@@ -18,12 +18,10 @@ import argparse
 import os
 import re
 import shutil
-import signal
-import socket
 import subprocess
 import sys
-import tempfile
-import time
+
+from harness import Server, wait_until
 
 # Name, arguments of redis-benchmark, most instructions a request may take (pipeline 1, pipeline 16; for a single server).
 CASES = [
@@ -46,54 +44,26 @@ PIPELINES = [1, 16]
 POOL = ["--pool-path", "", "--pool-size", "2gb"]
 
 
-class Server:
+class Counted(Server):
     """A server that runs under callgrind, which counts only when told to."""
 
     def __init__(self, name, command, port):
-        self.name, self.port = name, port
-        self.dir = tempfile.mkdtemp(prefix=f"instructions-{name}-")
+        super().__init__(name, command, port, keeps_log=True)
+        self.command[:0] = ["valgrind", "--tool=callgrind", "--instr-atstart=no", f"--callgrind-out-file={self.dir}/callgrind.out"]
         self.dumps = 0
-        self.process = subprocess.Popen(
-            ["valgrind", "--tool=callgrind", "--instr-atstart=no", f"--callgrind-out-file={self.dir}/callgrind.out",
-             *command, "--port", str(port), "--dir", self.dir, "--save", "", "--bind", "127.0.0.1"],
-            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
-        )
-        deadline = time.monotonic() + 120
-        while not self.is_up():
-            if self.process.poll() is not None or time.monotonic() > deadline:
-                raise SystemExit(f"{name} did not start")
-            time.sleep(0.1)
-
-    def is_up(self):
-        try:
-            with socket.create_connection(("127.0.0.1", self.port), timeout=10) as connection:
-                connection.sendall(b"PING\r\n")
-                return connection.recv(7) == b"+PONG\r\n"
-        except OSError:
-            return False
 
     def control(self, *arguments):
-        subprocess.run(["callgrind_control", *arguments, str(self.process.pid)], stdout=subprocess.DEVNULL,
+        subprocess.run(["callgrind_control", *arguments, str(self.pid)], stdout=subprocess.DEVNULL,
                        stderr=subprocess.DEVNULL, check=True, timeout=120)
 
     def own_all_slots(self):
         """Makes it a cluster that answers."""
-        deadline = time.monotonic() + 60
-        with socket.create_connection(("127.0.0.1", self.port), timeout=60) as connection:
-            replies = connection.makefile("rb")
-            connection.sendall(b"CLUSTER ADDSLOTSRANGE 0 16383\r\n")
-            assert replies.readline() == b"+OK\r\n"
-            while True:
-                connection.sendall(b"GET key\r\n")
-                if replies.readline() == b"$-1\r\n":
-                    return
-                if time.monotonic() > deadline:
-                    raise SystemExit(f"{self.name} is no cluster")
-                time.sleep(0.1)
+        assert self.call("CLUSTER ADDSLOTSRANGE 0 16383") == b"+OK"
+        wait_until(f"the cluster of {self.name}", lambda: self.call("GET key") == b"$-1", 60, 0.1)
 
-    def fill(self, keys):
+    def add_keys(self, keys):
         """Strings that GET finds, and a list that RPOP does not empty."""
-        with socket.create_connection(("127.0.0.1", self.port), timeout=600) as connection:
+        with self.connect() as connection:
             replies = connection.makefile("rb")
             for first in range(0, keys, 1000):
                 numbers = range(first, min(first + 1000, keys))
@@ -115,26 +85,18 @@ class Server:
         self.control("-d")
         self.dumps += 1
         path = f"{self.dir}/callgrind.out.{self.dumps}"
-        deadline = time.monotonic() + 60
-        while True:
-            if os.path.exists(path):
-                with open(path) as dump:
-                    found = re.search(r"^totals: (\d+)", dump.read(), re.MULTILINE)
-                if found:
-                    return int(found[1]), path
-            if time.monotonic() > deadline:
-                raise SystemExit("callgrind wrote no figures")
-            time.sleep(0.05)
+
+        def totals():
+            with open(path) as dump:
+                return re.search(r"^totals: (\d+)", dump.read(), re.MULTILINE)
+
+        wait_until("callgrind's figures", totals, 60, despite=(FileNotFoundError,))
+        return int(totals()[1]), path
 
     def per_request(self, arguments, pipeline, requests, keys):
         few, _ = self.count(arguments, pipeline, requests // 4, keys)
         many, path = self.count(arguments, pipeline, requests + requests // 4, keys)
         return (many - few) / requests, path
-
-    def remove(self):
-        self.process.send_signal(signal.SIGKILL)
-        self.process.wait()
-        shutil.rmtree(self.dir, ignore_errors=True)
 
 
 def main():
@@ -165,11 +127,12 @@ def main():
     missed = []
     try:
         for index, name in enumerate(names):
-            servers.append(Server(name, commands[name], options.port + index))
+            servers.append(Counted(name, commands[name], options.port + index))
+            servers[-1].start(pause=0.1)
         for server in servers:
             if options.cluster:
                 server.own_all_slots()
-            server.fill(options.keys)
+            server.add_keys(options.keys)
             server.control("-i", "on")
         columns = "".join(f"{name + ' P' + str(pipeline):>14}" for pipeline in PIPELINES for name in names)
         print(f"{'instructions per request':<24}{columns}{'target':>16}")
