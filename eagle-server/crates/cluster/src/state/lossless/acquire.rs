@@ -7,6 +7,7 @@
 //! ```
 
 use super::holder::Holder;
+use super::successor::Successor;
 use super::{LEASE_HONOURED_MS, TICK_MS};
 use crate::NodeId;
 use crate::lossless::message::Message;
@@ -15,6 +16,7 @@ use crate::lossless::{Rules, Term};
 use crate::state::effect::LogLevel;
 use crate::state::node::NodeKey;
 use crate::state::open::ClusterState;
+use eagle_base::position::Cause;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A forced term is this far above the known ones, so that it also beats terms of nodes that cannot be reached.
@@ -26,6 +28,25 @@ const TURNS: u64 = 4;
 
 pub(super) const COMPARES: &str =
     "this primary may lack acknowledged writes, and compares its data with those of its replicas";
+
+/// The state of a node as the primary of its shard.
+#[derive(Debug, Default)]
+pub(super) struct PrimaryState {
+    pub phase: Phase,
+    /// The next term must be above this one.
+    pub term_floor: Term,
+    /// CLUSTER FAILOVER TAKEOVER has made this node the primary, and it has no term yet.
+    pub is_forced: bool,
+    /// For how many ticks this primary has been unable to confirm replies.
+    pub stalled_ticks: u64,
+    /// This primary holds a term, has a synchronous replica, and moves no slots.
+    pub is_replaceable: bool,
+    /// Saved: the node that was elected in place of this primary, for some of its slots.
+    pub successor: Option<Successor>,
+    /// Whether this node had all acknowledged writes when it was promoted. It is saved in `nodes.conf`, because the server may crash after
+    /// its election, and before it has taken a new replication ID.
+    pub promotion_cause: Option<Cause>,
+}
 
 #[derive(Debug, Default)]
 pub(super) enum Phase {
@@ -60,14 +81,13 @@ impl ClusterState {
         if !me.is_primary() || !self.lossless.has_started || self.lossless.settings.is_witness {
             return false;
         }
-        if let Phase::Holding(holder) = &self.lossless.phase
+        if let Phase::Holding(holder) = &self.lossless.primary.phase
             && holder.latest.shard != self.my_shard()
         {
             return false;
         }
         if !self.is_lossless() {
-            let is_storing =
-                matches!(&self.lossless.phase, Phase::Holding(holder) if !holder.is_settled());
+            let is_storing = matches!(&self.lossless.primary.phase, Phase::Holding(holder) if !holder.is_settled());
             return me.slot_count > 0
                 && (is_storing || record.is_some_and(|record| !record.members.is_empty()));
         }
@@ -84,8 +104,8 @@ impl ClusterState {
 
     /// Gives up the present term, or the attempt to get one.
     pub(super) fn leave_term(&mut self) {
-        self.lossless.is_replaceable = false;
-        if let Phase::Holding(holder) = std::mem::take(&mut self.lossless.phase) {
+        self.lossless.primary.is_replaceable = false;
+        if let Phase::Holding(holder) = std::mem::take(&mut self.lossless.primary.phase) {
             for id in holder.replicas() {
                 self.tell(id, &Message::Release(holder.latest.term));
             }
@@ -94,14 +114,14 @@ impl ClusterState {
 
     /// Another node knows this term. A lower term of this node is of no use any more.
     pub(super) fn note_later_term(&mut self, term: Term) {
-        let own = match &self.lossless.phase {
+        let own = match &self.lossless.primary.phase {
             Phase::Idle => None,
             Phase::Preparing(Attempt { term, .. }) | Phase::Unfit(Unfit { term, .. }) => {
                 Some(*term)
             }
             Phase::Holding(holder) => Some(holder.latest.term),
         };
-        self.lossless.term_floor = self.lossless.term_floor.max(term);
+        self.lossless.primary.term_floor = self.lossless.primary.term_floor.max(term);
         if own.is_some_and(|own| own < term) {
             self.leave_term();
         }
@@ -110,27 +130,32 @@ impl ClusterState {
     /// Rule 8.
     fn has_granted_lease(&self) -> bool {
         let now_ms = self.lossless.progress.clock_ms;
-        (self.lossless.granted).is_some_and(|(_, at_ms)| now_ms < at_ms + LEASE_HONOURED_MS)
+        (self.lossless.replica.granted).is_some_and(|(_, at_ms)| now_ms < at_ms + LEASE_HONOURED_MS)
     }
 
     pub(super) fn begin_preparing(&mut self) {
         let lossless = &self.lossless;
-        if !matches!(lossless.phase, Phase::Idle) || self.has_granted_lease() {
+        if !matches!(lossless.primary.phase, Phase::Idle) || self.has_granted_lease() {
             return;
         }
         let (shard, id) = (self.my_shard(), self.my_id());
-        let promised = lossless.kept.get(&shard).map(|kept| kept.promised);
+        let promised = lossless.keeper.kept.get(&shard).map(|kept| kept.promised);
         let known = promised
             .unwrap_or_default()
-            .max(lossless.term_floor)
+            .max(lossless.primary.term_floor)
             .max(self.known_term());
         let term = Term {
-            number: known.number + if lossless.is_forced { FORCED_STEP } else { 1 },
+            number: known.number
+                + if lossless.primary.is_forced {
+                    FORCED_STEP
+                } else {
+                    1
+                },
             primary: Some(id),
         };
         // The promise is saved, so no later run of this node uses the term again.
         if self.promise(shard, term) {
-            self.lossless.phase = Phase::Preparing(Attempt {
+            self.lossless.primary.phase = Phase::Preparing(Attempt {
                 term,
                 promised: [id].into(),
                 latest: self.own_record().cloned(),
@@ -140,7 +165,7 @@ impl ClusterState {
     }
 
     pub(super) fn send_prepares(&mut self) {
-        let Phase::Preparing(attempt) = &self.lossless.phase else {
+        let Phase::Preparing(attempt) = &self.lossless.primary.phase else {
             return;
         };
         let base = self.base_record(attempt);
@@ -162,7 +187,7 @@ impl ClusterState {
 
     /// The record whose keepers this primary asks.
     pub(super) fn awaited_record(&self) -> Option<Record> {
-        match &self.lossless.phase {
+        match &self.lossless.primary.phase {
             Phase::Preparing(attempt) => Some(self.base_record(attempt)),
             Phase::Holding(holder) => Some(holder.latest.clone()),
             Phase::Idle | Phase::Unfit(_) => None,
@@ -171,7 +196,10 @@ impl ClusterState {
 
     /// The record that an attempt continues: the latest one, or an empty one that the voters keep.
     fn base_record(&self, attempt: &Attempt) -> Record {
-        let latest = attempt.latest.clone().filter(|_| !self.lossless.is_forced);
+        let latest = attempt
+            .latest
+            .clone()
+            .filter(|_| !self.lossless.primary.is_forced);
         latest.unwrap_or_else(|| Record {
             shard: self.my_shard(),
             term: Term::default(),
@@ -185,7 +213,7 @@ impl ClusterState {
 
     pub(super) fn on_kept(&mut self, keeper: NodeId, promised: Term, record: Option<Record>) {
         self.note_later_term(promised);
-        match &mut self.lossless.phase {
+        match &mut self.lossless.primary.phase {
             // Only this node writes records in its term, and it has written none yet. So an earlier run has used the term, and an older
             // `nodes.conf` has been put back since. The next attempt takes a higher term (rule 4).
             Phase::Preparing(attempt)
@@ -214,7 +242,7 @@ impl ClusterState {
     }
 
     pub(super) fn finish_preparing(&mut self) {
-        let Phase::Preparing(attempt) = &self.lossless.phase else {
+        let Phase::Preparing(attempt) = &self.lossless.primary.phase else {
             return;
         };
         let (term, latest) = (attempt.term, self.base_record(attempt));
@@ -233,7 +261,7 @@ impl ClusterState {
             return self.begin_term(term, latest);
         }
         let standings = BTreeMap::new();
-        self.lossless.phase = Phase::Unfit(Unfit {
+        self.lossless.primary.phase = Phase::Unfit(Unfit {
             term,
             latest,
             standings,
@@ -248,7 +276,7 @@ impl ClusterState {
     /// Returns true if this shard must have a record (the list of its synchronous members), but no voter that has answered `attempt` has
     /// it. Those voters may all be new, so the primary must not conclude that the shard is new (rule 4 of `docs/lossless-protocol.md`).
     fn misses_record(&self, attempt: &Attempt) -> bool {
-        attempt.latest.is_none() && self.lacks_record() && !self.lossless.is_forced
+        attempt.latest.is_none() && self.lacks_record() && !self.lossless.primary.is_forced
     }
 
     /// The voter that keeps a shard from turning lossless failover on.
@@ -263,7 +291,7 @@ impl ClusterState {
 
     fn begin_term(&mut self, term: Term, mut record: Record) {
         let is_on = self.is_lossless();
-        if self.lossless.is_forced {
+        if self.lossless.primary.is_forced {
             let text = "Lossless failover: taking over by force. Acknowledged writes that this node lacks are lost.";
             self.log(LogLevel::Warning, text);
         }
@@ -293,13 +321,13 @@ impl ClusterState {
     }
 
     pub(super) fn is_unfit(&self) -> bool {
-        matches!(self.lossless.phase, Phase::Unfit(_))
+        matches!(self.lossless.primary.phase, Phase::Unfit(_))
     }
 
     /// Returns true if the node `id` is not among the synchronous members in the shard's latest record. Always returns false if that record
     /// lists no members, or if this primary is not in `Phase::Unfit` (waiting because it may lack writes).
     pub(super) fn is_outsider(&self, id: &NodeId) -> bool {
-        matches!(&self.lossless.phase, Phase::Unfit(Unfit { latest, .. })
+        matches!(&self.lossless.primary.phase, Phase::Unfit(Unfit { latest, .. })
             if !latest.members.is_empty() && !latest.members.contains(id))
     }
 
@@ -321,14 +349,14 @@ impl ClusterState {
     /// With that setting, the files of some node must have every acknowledged write. If no current member has them, as when a promoted node
     /// loses power before it has new files, then a former member has them.
     pub(super) fn must_hear_all(&self) -> bool {
-        matches!(&self.lossless.phase, Phase::Unfit(unfit) if self.lossless.progress.is_fsynced
+        matches!(&self.lossless.primary.phase, Phase::Unfit(unfit) if self.lossless.progress.is_fsynced
             && !self.is_complete_in(&unfit.latest)
             && self.possibly_complete(unfit).is_empty())
     }
 
     pub(super) fn tick_unfit(&mut self) {
         self.doubt_own_copy();
-        let Phase::Unfit(unfit) = &self.lossless.phase else {
+        let Phase::Unfit(unfit) = &self.lossless.primary.phase else {
             return;
         };
         let (term, record) = (unfit.term, unfit.latest.clone());
@@ -378,7 +406,7 @@ impl ClusterState {
             let (shard, is_chosen) = (record.shard, chosen == Some(&id));
             self.tell(id, &Message::Resign { shard, is_chosen });
         }
-        match &mut self.lossless.phase {
+        match &mut self.lossless.primary.phase {
             Phase::Unfit(unfit) if turn < TURNS => unfit.ticks += 1,
             _ => self.leave_term(),
         }
@@ -410,7 +438,7 @@ impl ClusterState {
     /// is normally trusted to have all acknowledged writes. So the replica must first confirm that it has saved that it may lack some.
     fn make_electable(&mut self, id: NodeId) {
         let (is_outsider, my_id) = (self.is_outsider(&id), self.my_id());
-        let Phase::Unfit(unfit) = &mut self.lossless.phase else {
+        let Phase::Unfit(unfit) = &mut self.lossless.primary.phase else {
             return;
         };
         if is_outsider && unfit.standings.get(&id) != Some(&false) {
@@ -427,7 +455,7 @@ impl ClusterState {
     /// Adds the replica `id` to the members in the shard's latest record. Then sends that record, under this node's term, to the quorum
     /// members and to the replica.
     fn store_again(&mut self, id: NodeId) {
-        let Phase::Unfit(unfit) = &mut self.lossless.phase else {
+        let Phase::Unfit(unfit) = &mut self.lossless.primary.phase else {
             return;
         };
         let record = &mut unfit.latest;
@@ -445,7 +473,7 @@ impl ClusterState {
 
     pub(super) fn on_standing(&mut self, sender: NodeKey, is_complete: bool) {
         let id = self.node(sender).id;
-        if let Phase::Unfit(unfit) = &mut self.lossless.phase {
+        if let Phase::Unfit(unfit) = &mut self.lossless.primary.phase {
             unfit.standings.insert(id, is_complete);
         }
     }
@@ -457,7 +485,7 @@ impl ClusterState {
                 "the voter {voter} is Redis, Valkey or an earlier EagleDB, which cluster-lossless does not support"
             );
         }
-        match &self.lossless.phase {
+        match &self.lossless.primary.phase {
             _ if self.gives_way() => "a replica was elected in place of this primary".to_owned(),
             Phase::Preparing(attempt) if self.misses_record(attempt) => {
                 "no voter that answers has this shard's record. Bring back the former primary, or set cluster-lossless no to accept a loss".to_owned()

@@ -93,7 +93,7 @@ impl Holder {
 
 impl ClusterState {
     pub(super) fn holder(&self) -> Option<&Holder> {
-        match &self.lossless.phase {
+        match &self.lossless.primary.phase {
             Phase::Holding(holder) => Some(holder),
             _ => None,
         }
@@ -101,12 +101,12 @@ impl ClusterState {
 
     /// Runs `work` with the holder taken out of the state, if there is one.
     fn with_holder(&mut self, work: impl FnOnce(&mut ClusterState, &mut Holder)) {
-        match std::mem::take(&mut self.lossless.phase) {
+        match std::mem::take(&mut self.lossless.primary.phase) {
             Phase::Holding(mut holder) => {
                 work(self, &mut holder);
-                self.lossless.phase = Phase::Holding(holder);
+                self.lossless.primary.phase = Phase::Holding(holder);
             }
-            other => self.lossless.phase = other,
+            other => self.lossless.primary.phase = other,
         }
     }
 
@@ -133,7 +133,7 @@ impl ClusterState {
         self.remove_late(&holder, &mut record.members);
         record.is_moving = !self.moves().is_empty();
         self.propose_record(&mut holder, record);
-        self.lossless.phase = Phase::Holding(Box::new(holder));
+        self.lossless.primary.phase = Phase::Holding(Box::new(holder));
     }
 
     fn propose_record(&mut self, holder: &mut Holder, mut record: Record) {
@@ -225,6 +225,7 @@ impl ClusterState {
     pub(super) fn advance_holder(&mut self) {
         let promised = self
             .lossless
+            .keeper
             .kept
             .get(&self.my_shard())
             .map(|kept| kept.promised);
@@ -238,7 +239,7 @@ impl ClusterState {
                     state.commit(holder);
                 }
                 let is_replaceable = holder.latest.members.len() > 1 && !holder.latest.is_moving;
-                if std::mem::replace(&mut state.lossless.is_replaceable, is_replaceable)
+                if std::mem::replace(&mut state.lossless.primary.is_replaceable, is_replaceable)
                     != is_replaceable
                 {
                     // The voters learn it from the header, and the next heartbeat may be half a node timeout away.
@@ -256,7 +257,7 @@ impl ClusterState {
         let before = holder.committed.replace(holder.latest.clone());
         holder.named.clone_from(&holder.latest.members);
         holder.named.remove(&self.my_id());
-        self.lossless.is_forced = false;
+        self.lossless.primary.is_forced = false;
         if before.is_none() {
             self.send_probes(holder);
         }
@@ -410,7 +411,7 @@ impl ClusterState {
         is_complete: bool,
     ) {
         let (id, now_ms) = (self.node(sender).id, self.lossless.progress.clock_ms);
-        if let Phase::Holding(holder) = &mut self.lossless.phase
+        if let Phase::Holding(holder) = &mut self.lossless.primary.phase
             && holder.latest.term == term
             && sent_ms <= now_ms
             && let Some(replica) = holder.replicas.get_mut(&id)
@@ -426,7 +427,7 @@ impl ClusterState {
 
     pub(super) fn verdict(&self) -> Verdict {
         let holder = self.holder().filter(|holder| holder.committed.is_some());
-        let stalled_ms = self.lossless.stalled_ticks * TICK_MS;
+        let stalled_ms = self.lossless.primary.stalled_ticks * TICK_MS;
         let is_unfit = self.is_unfit();
         let is_unsettled = |stage| matches!(stage, Stage::Granted | Stage::Import);
         let mut unsettled = None;

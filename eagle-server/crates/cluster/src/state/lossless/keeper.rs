@@ -9,6 +9,7 @@ use crate::lossless::message::Message;
 use crate::lossless::record::Record;
 use crate::state::node::NodeKey;
 use crate::state::open::ClusterState;
+use std::collections::BTreeMap;
 
 /// The most shards whose records one node stores.
 const SHARDS_MAX: usize = 4096;
@@ -18,6 +19,13 @@ const UNKNOWN_SHARDS_MAX: usize = 64;
 
 /// The time after a vote in which a voter refuses the other replicas of a lossless shard.
 const VOTE_PAUSE_MS: u64 = 300;
+
+/// The state of a node as a keeper and voter. It is saved in `nodes.conf`.
+#[derive(Debug, Default)]
+pub(super) struct KeeperState {
+    /// The records that this node stores, by shard.
+    pub kept: BTreeMap<NodeId, Kept>,
+}
 
 /// What a keeper stores for one shard.
 #[derive(Debug, Default)]
@@ -82,7 +90,7 @@ impl ClusterState {
     }
 
     fn answer(&mut self, to: NodeKey, shard: NodeId) {
-        if let Some(Kept { promised, record }) = self.lossless.kept.get(&shard) {
+        if let Some(Kept { promised, record }) = self.lossless.keeper.kept.get(&shard) {
             debug_assert!(
                 record
                     .as_ref()
@@ -103,7 +111,7 @@ impl ClusterState {
 
     /// Returns whether the term is the highest that this node knows for the shard.
     pub(super) fn promise(&mut self, shard: NodeId, term: Term) -> bool {
-        let all = &mut self.lossless.kept;
+        let all = &mut self.lossless.keeper.kept;
         if all.len() >= SHARDS_MAX && !all.contains_key(&shard) {
             return false;
         }
@@ -121,7 +129,13 @@ impl ClusterState {
         if !self.promise(record.shard, record.term) {
             return false;
         }
-        let kept = &mut self.lossless.kept.entry(record.shard).or_default().record;
+        let kept = &mut self
+            .lossless
+            .keeper
+            .kept
+            .entry(record.shard)
+            .or_default()
+            .record;
         let (before, version) = (kept.as_ref().map(Record::version), Some(record.version()));
         debug_assert!(
             before != version || kept.as_ref() == Some(&record),
@@ -136,7 +150,12 @@ impl ClusterState {
 
     /// The latest record of this node's shard that it has stored.
     pub(super) fn own_record(&self) -> Option<&Record> {
-        self.lossless.kept.get(&self.my_shard())?.record.as_ref()
+        self.lossless
+            .keeper
+            .kept
+            .get(&self.my_shard())?
+            .record
+            .as_ref()
     }
 
     /// Drops the records of shards whose nodes have all joined other shards. A node that CLUSTER FORGET or RESET has removed
@@ -145,7 +164,7 @@ impl ClusterState {
         if !self.ticks.is_multiple_of(100) {
             return;
         }
-        let mut all = std::mem::take(&mut self.lossless.kept);
+        let mut all = std::mem::take(&mut self.lossless.keeper.kept);
         let before = all.len();
         let mut unknown = 0;
         all.retain(|shard, kept| {
@@ -164,7 +183,7 @@ impl ClusterState {
         if all.len() != before {
             self.save(false);
         }
-        self.lossless.kept = all;
+        self.lossless.keeper.kept = all;
     }
 
     /// The record that decides which replicas may replace a primary. `replica` is any replica of that primary.
@@ -172,6 +191,7 @@ impl ClusterState {
         let primary = self.node(self.node(replica).primary?).id;
         let record = self
             .lossless
+            .keeper
             .kept
             .get(&self.shard_of(replica))?
             .record
@@ -188,7 +208,7 @@ impl ClusterState {
 
     /// Whether the record of a replica's shard is that of a primary with slots which the replica does not replicate.
     fn is_replaced_already(&self, replica: NodeKey) -> bool {
-        let kept = self.lossless.kept.get(&self.shard_of(replica));
+        let kept = self.lossless.keeper.kept.get(&self.shard_of(replica));
         let record = kept.and_then(|kept| kept.record.as_ref());
         let holder = record
             .filter(|record| !record.members.is_empty())

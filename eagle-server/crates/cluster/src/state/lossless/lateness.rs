@@ -245,7 +245,7 @@ impl ClusterState {
     /// hear from this one, so they would never replace it.
     pub(super) fn hand_over_if_stuck(&mut self) {
         const EVERY_TICKS: u64 = 20;
-        let stuck_ticks = (self.lossless.stalled_ticks)
+        let stuck_ticks = (self.lossless.primary.stalled_ticks)
             .checked_sub((PATIENCE_MS + self.config.node_timeout_ms) / TICK_MS);
         let (Some(stuck_ticks), Some(holder)) = (stuck_ticks, self.holder()) else {
             return;

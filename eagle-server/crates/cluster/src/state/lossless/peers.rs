@@ -19,6 +19,17 @@ const REFUSALS_MIN: u32 = 2;
 /// A primary that is replaceable is suspected after this many. So a restart within 0.4 s causes no failover.
 const REFUSALS_OF_PRIMARY: u32 = 5;
 
+/// The state that a node has about the other nodes and towards them, whatever its role.
+#[derive(Debug, Default)]
+pub(super) struct PeerState {
+    /// Saved: the nodes that an administrator has removed (rule 10).
+    pub forgotten: BTreeSet<NodeId>,
+    /// True if this node currently announces in its bus messages that its disk refuses writes.
+    shows_write_failure: bool,
+    /// The sentinel port that each other node has announced. See [`Sighting::sentinel_port`].
+    pub sentinel_ports: BTreeMap<NodeId, u16>,
+}
+
 /// Bits of the last byte of the header.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::state) struct Marks(pub u8);
@@ -83,14 +94,14 @@ impl ClusterState {
         } else {
             0
         };
-        let replaceable = if self.lossless.is_replaceable {
+        let replaceable = if self.lossless.primary.is_replaceable {
             Marks::REPLACEABLE
         } else {
             0
         };
         let seat = u8::from(self.lossless.settings.replicas_vote) * Marks::OFFERS_TO_VOTE;
-        let linked = u8::from(self.lossless.shows_link) * Marks::LINKED;
-        let failure = u8::from(self.lossless.shows_write_failure) * Marks::CANNOT_WRITE;
+        let linked = u8::from(self.lossless.replica.shows_link) * Marks::LINKED;
+        let failure = u8::from(self.lossless.peer.shows_write_failure) * Marks::CANNOT_WRITE;
         let always = Marks::SUPPORTS | Marks::TAKES_REQUESTS;
         Marks(always | witness | replaceable | seat | linked | failure)
     }
@@ -98,7 +109,9 @@ impl ClusterState {
     /// Publishes whether this node's disk refuses writes. The other nodes of the shard consider that when they choose a successor.
     pub(super) fn show_write_failure(&mut self) {
         let cannot_write = self.lossless.progress.cannot_write;
-        if std::mem::replace(&mut self.lossless.shows_write_failure, cannot_write) != cannot_write {
+        if std::mem::replace(&mut self.lossless.peer.shows_write_failure, cannot_write)
+            != cannot_write
+        {
             self.note_marks(self.myself, self.own_marks());
             self.broadcast_pong();
         }
@@ -108,7 +121,7 @@ impl ClusterState {
     /// and the next regular heartbeat may be half a node timeout away.
     pub(super) fn show_link(&mut self) {
         let is_linked = self.me().is_replica() && self.is_linked;
-        if std::mem::replace(&mut self.lossless.shows_link, is_linked) != is_linked
+        if std::mem::replace(&mut self.lossless.replica.shows_link, is_linked) != is_linked
             && self.me().offers_to_vote
             && self.has_few_shards()
         {
@@ -125,7 +138,7 @@ impl ClusterState {
             return;
         };
         let ids: Vec<_> = self.nodes.values().map(|node| node.id).collect();
-        (self.lossless.sentinel_ports).retain(|id, _| ids.contains(id));
+        (self.lossless.peer.sentinel_ports).retain(|id, _| ids.contains(id));
         for id in ids {
             self.tell(id, &Message::SentinelPort(port));
         }
@@ -136,7 +149,7 @@ impl ClusterState {
         let age_of = |at_ms: u64| self.now_ms.saturating_sub(at_ms.max(node.created_ms));
         match key == self.myself {
             true => Sighting {
-                is_linked: self.lossless.shows_link,
+                is_linked: self.lossless.replica.shows_link,
                 offset: self.replication.offset,
                 config_epoch: node.config_epoch,
                 sentinel_port: self.lossless.settings.sentinel_port.unwrap_or(0),
@@ -146,7 +159,8 @@ impl ClusterState {
                 is_linked: node.has_mark(Marks::LINKED) && node.inbound.is_some(),
                 offset: node.offset,
                 config_epoch: node.config_epoch,
-                sentinel_port: (self.lossless.sentinel_ports.get(&node.id)).map_or(0, |port| *port),
+                sentinel_port: (self.lossless.peer.sentinel_ports.get(&node.id))
+                    .map_or(0, |port| *port),
                 silent_ms: age_of(node.data_received_ms),
                 pinged_ms: if node.ping_sent_ms == 0 {
                     0

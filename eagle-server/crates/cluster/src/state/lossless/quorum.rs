@@ -33,28 +33,28 @@ impl ClusterState {
 
     /// Whether an administrator has removed this node. A node that is only unknown may be new.
     pub(super) fn is_forgotten(&self, id: &NodeId) -> bool {
-        self.lossless.forgotten.contains(id) && self.lookup(id).is_none()
+        self.lossless.peer.forgotten.contains(id) && self.lookup(id).is_none()
     }
 
     /// CLUSTER FORGET, here or at another node.
     pub(super) fn note_forgotten(&mut self, id: NodeId) {
-        if self.own_record().is_none() || self.lossless.forgotten.contains(&id) {
+        if self.own_record().is_none() || self.lossless.peer.forgotten.contains(&id) {
             return;
         }
-        if self.lossless.forgotten.len() == NODES_MAX {
-            let mut forgotten = std::mem::take(&mut self.lossless.forgotten);
+        if self.lossless.peer.forgotten.len() == NODES_MAX {
+            let mut forgotten = std::mem::take(&mut self.lossless.peer.forgotten);
             forgotten.retain(|id| self.is_in_own_record(id));
-            self.lossless.forgotten = forgotten;
+            self.lossless.peer.forgotten = forgotten;
         }
-        self.lossless.forgotten.insert(id);
+        self.lossless.peer.forgotten.insert(id);
         self.save(true);
     }
 
     /// A node that has joined again counts again.
     pub(super) fn drop_returned_nodes(&mut self) {
-        let before = self.lossless.forgotten.len();
-        (self.lossless.forgotten).retain(|id| !self.names.contains_key(id));
-        if self.lossless.forgotten.len() != before {
+        let before = self.lossless.peer.forgotten.len();
+        (self.lossless.peer.forgotten).retain(|id| !self.names.contains_key(id));
+        if self.lossless.peer.forgotten.len() != before {
             self.save(true);
         }
     }

@@ -10,6 +10,20 @@ use crate::state::manual::Takeover;
 use crate::state::node::NodeKey;
 use crate::state::open::ClusterState;
 
+/// The state of a node as a replica. None of it is saved.
+#[derive(Debug, Default)]
+pub(super) struct ReplicaState {
+    /// A newer list of the shard's synchronous members (a *record*) that a quorum member has sent to this replica. A majority may not have
+    /// stored it, so it is used only for status reports.
+    pub heard_record: Option<Record>,
+    /// The term in which this node last granted a lease, and when.
+    pub granted: Option<(Term, u64)>,
+    /// On an incomplete replica: it is complete when it has the stream of this term up to this offset.
+    pub goal: Option<(Term, u64)>,
+    /// True if this replica currently announces in its bus messages that it receives its primary's replication stream.
+    pub shows_link: bool,
+}
+
 impl ClusterState {
     /// Saves the term of this replica's primary, unless it knows a later one (rule 6). Returns whether it has.
     pub(super) fn follow_term(&mut self, term: Term) -> bool {
@@ -30,9 +44,9 @@ impl ClusterState {
         if !self.is_lossless() || self.me().primary != Some(sender) || !self.follow_term(term) {
             return;
         }
-        self.lossless.granted = Some((term, self.lossless.progress.clock_ms));
-        if !self.is_complete() && self.lossless.goal.is_none_or(|(of, _)| of != term) {
-            self.lossless.goal = Some((term, header.offset));
+        self.lossless.replica.granted = Some((term, self.lossless.progress.clock_ms));
+        if !self.is_complete() && self.lossless.replica.goal.is_none_or(|(of, _)| of != term) {
+            self.lossless.replica.goal = Some((term, header.offset));
         }
         self.check_goal();
         let is_complete = self.is_complete();
@@ -48,22 +62,22 @@ impl ClusterState {
 
     /// A replica that has lost data is complete again when it has all that its primary had afterwards (rule 7).
     pub(super) fn check_goal(&mut self) {
-        let Some((term, offset)) = self.lossless.goal else {
+        let Some((term, offset)) = self.lossless.replica.goal else {
             return;
         };
         if self.lossless.progress.linked_in == Some(term)
             && self.known_term() == term
             && self.replication.offset >= offset
         {
-            self.lossless.goal = None;
+            self.lossless.replica.goal = None;
             self.set_standing(term, true);
         }
     }
 
     pub(super) fn on_resign(&mut self, sender: NodeKey, shard: NodeId, is_chosen: bool) {
         // A node that has just started does not know the sender's shard yet, so the message names it.
-        let is_complete =
-            (self.lossless.standing).is_some_and(|own| own.shard == shard && own.is_complete);
+        let is_complete = (self.lossless.member.standing)
+            .is_some_and(|own| own.shard == shard && own.is_complete);
         self.tell(self.node(sender).id, &Message::Standing { is_complete });
         if is_chosen {
             self.note_resignation(self.node(sender).id);
@@ -106,13 +120,15 @@ impl ClusterState {
     /// Returns true if this node has replicated or served under lossless failover, but does not have its shard's record (the list of
     /// synchronous members). The record must then exist on other nodes.
     pub(super) fn lacks_record(&self) -> bool {
-        self.lossless.is_on_in_shard && self.standing().is_some() && self.own_record().is_none()
+        self.lossless.member.is_on_in_shard
+            && self.standing().is_some()
+            && self.own_record().is_none()
     }
 
     /// Returns the newest known record of this node's shard (the list of its synchronous members). It considers the record that this node
     /// stores, and any that a quorum member has sent.
     pub(super) fn latest_record(&self) -> Option<&Record> {
-        let heard = self.lossless.heard_record.iter();
+        let heard = self.lossless.replica.heard_record.iter();
         let heard = heard.filter(|record| record.shard == self.my_shard());
         heard
             .chain(self.own_record())
@@ -131,7 +147,7 @@ impl ClusterState {
             let text = "Lossless failover: a voter reports that this replica is no longer synchronous, so it may lack acknowledged writes.";
             self.log(LogLevel::Warning, text);
         }
-        self.lossless.heard_record = Some(record.clone());
+        self.lossless.replica.heard_record = Some(record.clone());
     }
 
     /// Returns this replica's lossless state for CLUSTER INFO. The state is `unconfirmed` if the replica has no contact with its primary,

@@ -49,7 +49,8 @@ impl ClusterState {
         let (me, node) = (self.me(), self.node(claimant));
         // Recognise the node that has replaced this primary by its ID. After a restart, the ID saved in `nodes.conf` may be all that this
         // node knows of it.
-        let is_known = (self.lossless.successor.as_ref()).is_some_and(|known| known.id == node.id);
+        let is_known =
+            (self.lossless.primary.successor.as_ref()).is_some_and(|known| known.id == node.id);
         let is_successor = self.is_lossless()
             && config_epoch >= me.config_epoch
             && claimed.intersects(&me.slots)
@@ -62,7 +63,7 @@ impl ClusterState {
         }
         let id = node.id;
         if !is_known {
-            self.lossless.successor = Some(Successor::new(id));
+            self.lossless.primary.successor = Some(Successor::new(id));
             self.leave_term();
             self.save(true);
             let text = format!(
@@ -82,12 +83,12 @@ impl ClusterState {
 
     /// Whether this primary must leave the shard's record to its successor.
     pub(super) fn gives_way(&self) -> bool {
-        let successor = self.lossless.successor.as_ref();
+        let successor = self.lossless.primary.successor.as_ref();
         successor.is_some_and(|successor| !successor.has_resigned || self.is_superseded())
     }
 
     pub(in crate::state) fn has_successor(&self) -> bool {
-        self.lossless.successor.is_some()
+        self.lossless.primary.successor.is_some()
     }
 
     /// A new epoch would take the slots back from the successor.
@@ -96,19 +97,19 @@ impl ClusterState {
     }
 
     pub(super) fn note_resignation(&mut self, sender: NodeId) {
-        if let Some(successor) = &mut self.lossless.successor {
+        if let Some(successor) = &mut self.lossless.primary.successor {
             successor.has_resigned |= successor.id == sender;
         }
     }
 
     pub(super) fn ask_successor_again(&mut self) {
-        if let Some(successor) = &mut self.lossless.successor {
+        if let Some(successor) = &mut self.lossless.primary.successor {
             successor.round = None;
         }
     }
 
     pub(super) fn tick_successor(&mut self) {
-        let Some(successor) = &self.lossless.successor else {
+        let Some(successor) = &self.lossless.primary.successor else {
             return;
         };
         let me = self.me();
@@ -121,7 +122,7 @@ impl ClusterState {
         };
         match self.lookup(&successor.id).filter(is_open) {
             None => {
-                self.lossless.successor = None;
+                self.lossless.primary.successor = None;
                 self.save(true);
             }
             Some(key) if self.held_term().is_some() => {
@@ -135,7 +136,7 @@ impl ClusterState {
     /// Whether the successor and a majority of the voters have answered, and none has reported a better claim.
     fn owns_the_rest(&mut self, key: NodeKey) -> bool {
         let (now_ms, timeout_ms) = (self.now_ms, self.config.node_timeout_ms);
-        let Some(successor) = &mut self.lossless.successor else {
+        let Some(successor) = &mut self.lossless.primary.successor else {
             return false;
         };
         successor.round.take_if(|(_, until_ms)| now_ms > *until_ms);
@@ -155,7 +156,7 @@ impl ClusterState {
             return self.start_shard();
         }
         // Its imports stay unconfirmed, so their sources keep the keys.
-        if let Some(successor) = &mut self.lossless.successor
+        if let Some(successor) = &mut self.lossless.primary.successor
             && !std::mem::replace(&mut successor.is_loss_logged, true)
         {
             let text = "Lossless failover: this node has lost its data, and no other node of its shard has its remaining slots. \
@@ -168,7 +169,7 @@ impl ClusterState {
     pub(super) fn start_shard(&mut self) {
         let shard = NodeId::random(&mut self.rng);
         self.me_mut().shard_id = Some(shard);
-        self.lossless.successor = None;
+        self.lossless.primary.successor = None;
         // From now on, a claim of the successor is that of another shard.
         for node in self.nodes.values_mut() {
             node.succeeds.take_if(|former| *former == self.myself);

@@ -1,0 +1,158 @@
+//! Reads and writes the variables of lossless failover in the `vars` line of `nodes.conf`. The files of every release are read.
+
+use super::Marks;
+use super::keeper::Kept;
+use super::successor::Successor;
+use crate::NodeId;
+use crate::lossless::Report;
+use crate::lossless::record::{NODES_MAX, Standing, ids_text, parse_ids};
+use crate::state::open::ClusterState;
+use eagle_base::position::{Cause, Position};
+use std::fmt::Write;
+
+impl ClusterState {
+    /// Reads the variables from the text of `nodes.conf`. Call it once, before anything else.
+    pub fn load_lossless(&mut self, text: &str) -> Result<(), &'static str> {
+        let lines = text.lines().map(str::split_ascii_whitespace);
+        let mut lines = lines.filter_map(|mut words| (words.next()? == "vars").then_some(words));
+        let words: Vec<&str> = lines.next_back().into_iter().flatten().collect();
+        for [name, value] in words.as_chunks().0 {
+            match *name {
+                "standing" => {
+                    self.lossless.member.standing =
+                        Some(Standing::parse(value).ok_or("malformed standing")?)
+                }
+                "pool" => {
+                    let pool = u128::from_str_radix(value, 16).map_err(|_| "malformed pool")?;
+                    self.lossless.member.pool = Some(pool);
+                }
+                "lost" => {
+                    let written = value.parse().map_err(|_| "malformed lost")?;
+                    self.lossless.comparison.lost_at = Some(Position {
+                        written,
+                        terms: Vec::new(),
+                    });
+                }
+                "position" => {
+                    let position = Position::parse(value).ok_or("malformed position")?;
+                    self.lossless.comparison.lost_at = Some(position);
+                }
+                // Release 0.4.0 writes this field under the name `fork`. Under both names, the value begins with the offset of the
+                // promotion.
+                "promoted" | "fork" => {
+                    let offset = value.split(',').next().and_then(|it| it.parse().ok());
+                    self.lossless.comparison.promoted_at = Some(offset.ok_or("malformed offset")?);
+                }
+                "cause" => {
+                    let is_lossless = *value == "lossless";
+                    let cause = is_lossless.then_some(Cause::Lossless);
+                    self.lossless.primary.promotion_cause = cause.or(Some(Cause::Loss));
+                }
+                "unmoved" => self.load_unmoved(value)?,
+                // Release 0.4.0 saves this field without a shard ID. Use a random ID then, which differs from the ID of every real shard.
+                "unsynced" => {
+                    let shard = NodeId::parse(value.as_bytes());
+                    let shard = shard.unwrap_or_else(|| NodeId::random(&mut self.rng));
+                    self.lossless.comparison.data_shard = Some(shard);
+                }
+                "unreadable" => {
+                    let ids = parse_ids(value).ok_or("malformed unreadable")?;
+                    let answers = ids.into_iter().map(|id| (id, Report::UNREADABLE));
+                    self.lossless.comparison.answers = answers.collect();
+                }
+                "forgotten" => {
+                    self.lossless.peer.forgotten = parse_ids(value).ok_or("malformed forgotten")?;
+                }
+                "records" => {
+                    let kept = value.split(',').map(Kept::parse);
+                    self.lossless.keeper.kept =
+                        kept.collect::<Option<_>>().ok_or("malformed records")?;
+                }
+                "successor" => {
+                    let id = NodeId::parse(value.as_bytes()).ok_or("malformed successor")?;
+                    self.lossless.primary.successor = Some(Successor::new(id));
+                }
+                "lossless" => self.lossless.member.is_on_in_shard = true,
+                "seats" => {
+                    for id in parse_ids(value).ok_or("malformed seats")? {
+                        if let Some(key) = self.lookup(&id) {
+                            self.node_mut(key).offers_to_vote = true;
+                        }
+                    }
+                }
+                "witnesses" => {
+                    for id in parse_ids(value).ok_or("malformed witnesses")? {
+                        if let Some(key) = self.lookup(&id) {
+                            self.node_mut(key).marks = Some(Marks::OF_WITNESS);
+                        }
+                    }
+                }
+                _ => {}
+            }
+        }
+        self.count_seats();
+        Ok(())
+    }
+
+    /// The variables for `nodes.conf` that are not empty, each after a space.
+    pub(in crate::state) fn lossless_variables(&self) -> String {
+        let mut text = String::new();
+        // Also under another shard ID: a new replica may not know the ID of its primary's shard yet.
+        if let Some(standing) = self.lossless.member.standing {
+            let _ = write!(text, " standing {standing}");
+        }
+        let comparison = &self.lossless.comparison;
+        let needs_pool = self.lossless.member.standing.is_some()
+            || self.has_copies()
+            || comparison.promoted_at.is_some();
+        if let Some(pool) = self.lossless.member.pool.filter(|_| needs_pool) {
+            let _ = write!(text, " pool {pool:032x}");
+        }
+        if let Some(position) = &comparison.lost_at {
+            // Write the position twice: in full, and as a bare offset, so that a stopped cluster can go back to release 0.4.0.
+            let _ = write!(text, " lost {} position {position}", position.end());
+            let answers = comparison.answers.iter();
+            let unreadable = answers.filter_map(|(id, it)| it.is_unreadable().then_some(id));
+            let unreadable = ids_text(unreadable.take(NODES_MAX), "+");
+            if !unreadable.is_empty() {
+                let _ = write!(text, " unreadable {unreadable}");
+            }
+        }
+        if let Some(offset) = comparison.promoted_at {
+            let _ = write!(text, " promoted {offset}");
+            text += match self.lossless.primary.promotion_cause {
+                Some(Cause::Lossless) => " cause lossless",
+                Some(_) => " cause loss",
+                None => "",
+            };
+        }
+        text += &self.unmoved_text();
+        if let Some(shard) = comparison.data_shard {
+            let _ = write!(text, " unsynced {shard}");
+        }
+        if !self.lossless.peer.forgotten.is_empty() {
+            let ids = ids_text(self.lossless.peer.forgotten.iter().take(NODES_MAX), "+");
+            let _ = write!(text, " forgotten {ids}");
+        }
+        for (place, (shard, kept)) in self.lossless.keeper.kept.iter().enumerate() {
+            text += if place == 0 { " records " } else { "," };
+            text += &kept.text(shard);
+        }
+        if let Some(successor) = &self.lossless.primary.successor {
+            let _ = write!(text, " successor {}", successor.id);
+        }
+        let witnesses = self.witness_ids("+");
+        if !witnesses.is_empty() {
+            let _ = write!(text, " witnesses {witnesses}");
+        }
+        if self.lossless.member.is_on_in_shard {
+            text += " lossless 1";
+        }
+        let willing = self.nodes.values().filter(|node| node.offers_to_vote);
+        let seats = ids_text(willing.map(|node| &node.id).take(NODES_MAX), "+");
+        if !seats.is_empty() && self.has_few_shards() {
+            let _ = write!(text, " seats {seats}");
+        }
+        text
+    }
+}
