@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs one of the phases of tests/run.sh that need no server.
 #
-# usage: tests/checks.sh format | scripts | dependencies | lints | api | loom
+# usage: tests/checks.sh format | scripts | dependencies | lints | docs | loom
 #
 # Each prints its inputs, as tests/src/inputs.rs describes. The exit code is 77 if a tool is missing.
 set -euo pipefail
@@ -35,10 +35,9 @@ case ${1:-} in
       cargo clippy --workspace "$targets" --locked --keep-going -- -D warnings -D deprecated_in_future
     done
     ;;
-  api)
-    inputs "${manifests[@]}" eagle-core/{Cargo.toml,src,varint} eagle-server/{Cargo.toml,src,crates,api} tests/{Cargo.toml,src}
-    eagle-server/api/test_api.py
-    eagle-server/api/api.py check
+  docs)
+    inputs "${manifests[@]}" eagle-core/{Cargo.toml,src,varint} eagle-server/{Cargo.toml,src,crates} tests/{Cargo.toml,src}
+    RUSTDOCFLAGS='-D warnings' cargo doc --workspace --lib --no-deps --locked --keep-going
     ;;
   loom)
     inputs "${manifests[@]}" eagle-core/{Cargo.toml,src,varint}

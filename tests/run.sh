@@ -20,7 +20,7 @@
 #     simulation     clusters of a hundred nodes and more, on a simulated network
 #     loom           the lock-free protocols, every interleaving up to LOOM_MAX_PREEMPTIONS
 #     lints          clippy, with warnings denied
-#     api            rustdoc, with warnings denied, and the public Rust interface against its committed list (eagle-server/api)
+#     docs           rustdoc, with warnings denied
 #
 # After one build, the jobs of all phases run from one queue. A run goes on after a failure, and ends with all failures. A job that
 # has passed on the same inputs does not run again, unless the first argument is --again. Logs and times are in target/tests.
@@ -54,7 +54,7 @@ declare -A targets_of=(
   [simulation]='--test cluster_sim'
 )
 # The phases of tests/checks.sh.
-checks=(format scripts dependencies loom lints api)
+checks=(format scripts dependencies loom lints docs)
 
 # compiling CARGO_ARGUMENT...: cargo, with less optimisation for the test programs.
 compiling() {
@@ -214,7 +214,7 @@ summarise() {
   [[ ! -s $report/times ]] || echo "$passed passed, $failed failed, $skipped skipped"
   if [[ $set == quick ]]; then
     echo "Left out: $left_out integration tests, the unit tests and simulations, most of the suites of Redis and Valkey,"
-    echo "loom, format, lints, documentation, and the checks of interface and dependencies. To run everything: tests/run.sh all"
+    echo "loom, format, lints, documentation, and the check of dependencies. To run everything: tests/run.sh all"
   fi
 }
 

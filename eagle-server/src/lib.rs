@@ -1,33 +1,23 @@
 //! EagleDB's server: everything between the sockets and the storage engine.
 //!
-//! [`main`] is the interface of this crate. The hidden modules are public only because released versions had them.
-//! The lower floors are the crates in `crates/`; `docs/architecture.md` has the map.
+//! [`main`] is the interface of this crate. The lower layers are the crates in `crates/`; `docs/architecture.md` has the map.
 
 #![forbid(unsafe_code)]
 
 mod background;
+mod command;
 mod exposition;
 mod indexing;
 mod memory;
+mod net;
+mod node;
 mod opening;
-mod released;
+mod pubsub;
+#[cfg(feature = "testing")]
+pub mod reference;
+mod repl;
 mod server;
+mod session;
+mod tracking;
 
-#[doc(hidden)]
-pub mod command;
-#[doc(hidden)]
-pub mod net;
-#[doc(hidden)]
-pub mod node;
-#[doc(hidden)]
-pub mod pubsub;
-#[doc(hidden)]
-pub mod repl;
-#[doc(hidden)]
-pub mod session;
-#[doc(hidden)]
-pub mod tracking;
-
-#[doc(hidden)]
-pub use released::*;
 pub use server::startup::main;

@@ -22,7 +22,6 @@ const STEP_BYTES: u64 = 16 << 20;
 
 /// Whether the disk has all pages that the kernel has tried to write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DiskState {
     Sound,
     /// Some pages may be only in memory.
@@ -33,7 +32,6 @@ pub enum DiskState {
 
 /// The outcome of [`PoolDisk::rewrite_step`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Rewrite {
     /// The disk has all pages.
     Done,
@@ -262,7 +260,6 @@ impl PoolDisk<'_> {
     }
 
     /// Whether a change of stored pages may need new blocks.
-    #[doc(hidden)]
     pub fn needs_new_blocks(&self) -> bool {
         self.map().needs_new_blocks()
     }

@@ -109,7 +109,6 @@ impl PoolSeals<'_> {
 
     /// Runs `read`, and verifies the checksum of each block that it reads, even if the block was verified before. Other threads' accesses
     /// are slower meanwhile. A paged pool needs none of that, because it verifies each block that comes back from the disk.
-    #[doc(hidden)]
     pub fn verified<T>(&self, read: impl FnOnce() -> T) -> Result<T, Damaged> {
         let is_needed = self.are_kept() && !self.pool.is_paging();
         let _read = is_needed.then(|| super::seals::VerifiedRead::begin(self.pool.medium()));

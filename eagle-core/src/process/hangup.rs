@@ -10,7 +10,6 @@ pub fn hung_up(sockets: &[RawFd]) -> Vec<usize> {
 }
 
 /// Like [`hung_up`], and also the sockets that this process has closed.
-#[doc(hidden)]
 pub fn hung_up_or_closed(sockets: &[RawFd]) -> Vec<usize> {
     with_events(sockets, HUNG_UP | libc::POLLNVAL)
 }
@@ -36,7 +35,6 @@ fn with_events(sockets: &[RawFd], gone: libc::c_short) -> Vec<usize> {
 }
 
 /// Whether bytes have arrived at this socket that nobody has read. If the system returns an error, there are none.
-#[doc(hidden)]
 pub fn has_unread(socket: RawFd) -> bool {
     let mut bytes: libc::c_int = 0;
     // SAFETY: FIONREAD writes one `c_int` through the pointer, which outlives the call. A number that is no open file is an error.

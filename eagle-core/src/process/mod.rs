@@ -14,11 +14,9 @@ pub mod title;
 pub mod usage;
 
 pub use bus_error::report_bus_errors;
-#[doc(hidden)]
 pub use collation::Collation;
 pub use hangup::{has_unread, hung_up, hung_up_or_closed};
 pub use heap::{CountingAllocator, give_back_heap, keep_heap_small};
-#[doc(hidden)]
 pub use processor_timer::ProcessorTimer;
 pub use receiver::{Receiver, receive};
 pub(crate) use reclaim::Reclaim;

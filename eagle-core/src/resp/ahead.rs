@@ -139,7 +139,6 @@ impl Ahead {
     }
 
     /// The words of each request found. `buf` must be the buffer they were found in.
-    #[doc(hidden)]
     #[inline]
     pub fn all<'a>(&'a self, mut buf: &'a [u8]) -> impl Iterator<Item = Argv<'a>> {
         let mut first = 0;

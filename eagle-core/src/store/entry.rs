@@ -500,7 +500,6 @@ impl<'a> KeyInfo<'a> {
     }
 
     /// Returns true if the value is stored in blocks of its own, outside the key's entry.
-    #[doc(hidden)]
     #[inline]
     pub fn is_apart(&self) -> bool {
         self.is_apart

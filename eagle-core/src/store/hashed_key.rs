@@ -51,7 +51,6 @@ impl<'k> HashedKey<'k> {
     }
 
     /// The slot and hash for a copy of this key; `None` if `other` is no copy.
-    #[doc(hidden)]
     #[inline]
     pub fn for_copy<'c>(&self, other: &'c [u8]) -> Option<HashedKey<'c>> {
         is_same(self.key, other).then_some(HashedKey::new(other, self.slot, self.hash))
@@ -155,7 +154,6 @@ impl HashedKeys {
     }
 
     /// Treats the requests as if no two neighbours were about the same slot.
-    #[doc(hidden)]
     pub fn ignore_runs(&mut self) {
         self.has_run = false;
     }

@@ -52,7 +52,6 @@ mod member_table;
 mod mover;
 mod open;
 mod reaper;
-mod released;
 mod root;
 mod salvage;
 mod snapshot;
@@ -66,7 +65,6 @@ mod view;
 pub use change::notes::{Lapsed, Readied};
 pub use check::check;
 pub use checker::CheckReport;
-#[doc(hidden)]
 pub use compressor::{Aim, Compressor, Walked};
 pub use definitions::IndexDefinition;
 pub use defrag::{DefragCursor, Emptied};
@@ -77,10 +75,8 @@ pub use error::StoreError;
 pub use hashed_key::{HashedKey, HashedKeys};
 pub use key_slot::key_slot;
 pub use keys::cost::Overhead;
-#[doc(hidden)]
 pub use keys::density::{Density, Reuses};
 pub use keys::sample::Among;
-#[doc(hidden)]
 pub use keyspace::compression::{AtOnce, CompressionCounts};
 pub use keyspace::interest::Interest;
 pub use keyspace::journal::{JournalEntry, JournalNote};
@@ -91,7 +87,6 @@ pub use keyspace::section::Section;
 pub use keyspace::{Counters, Guard, Keyspace, Settings, Usage, Worker};
 pub use locks::several::RightOfWay;
 pub use locks::sharing::SlotShared;
-#[doc(hidden)]
 pub use locks::turn::Turn;
 pub use locks::{Access, Locks};
 pub use mover::Moved;
@@ -125,7 +120,6 @@ pub use types::zset::read::{MemberHash, SOUGHT_MAX, ZsetIter, ZsetRef};
 pub use view::commit::Committed;
 pub use view::found_expired::{ExpiredField, ExpiredKey, FoundExpired};
 pub use view::read_set::ReadSet;
-#[doc(hidden)]
 pub use view::steps::Steps;
 pub use view::{Savepoint, SlotHeld, View};
 
@@ -133,9 +127,6 @@ pub use crate::pmem::{
     Headroom, Lack, Lacking, Lapped, NOTE_WORDS, OutOfSpace, Pager, PagingCounts, Passing,
     RING_LABEL_BYTES, RingReader, RingRecord, RingState, Swept,
 };
-
-#[doc(hidden)]
-pub use released::{Entry, KnownKey, KnownKeys, Met, MetField, MetKey, Seen};
 
 /// The most databases that a keyspace can have. The server's `databases` directive says how many of them clients may select.
 pub const DATABASES_MAX: usize = 128;

@@ -83,7 +83,6 @@ impl std::error::Error for OpenError {}
 
 /// Why [`Keyspace::open_undamaged`] has failed.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Refusal {
     /// The pool is cut, or is damaged where every use needs it. The text says more.
     Damaged(String),

@@ -102,7 +102,6 @@ impl Keyspace {
 impl View<'_> {
     /// Ends a command of a [series](View::begin_steps). The caller must not roll back to a savepoint inside the series afterwards, and must
     /// not use a value that it has read since the series began: the value's block may be reused.
-    #[doc(hidden)]
     #[inline]
     pub fn end_step(&mut self, steps: &mut Steps) {
         self.end_step_with(steps, free_own);

@@ -37,7 +37,6 @@ pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// A waker that unparks the calling thread.
-#[doc(hidden)]
 pub fn unparker() -> Waker {
     struct Unpark(Thread);
     impl Wake for Unpark {

@@ -5,7 +5,7 @@
 #![no_main]
 
 use bytes::{BufMut, Bytes};
-use eagle_server::cluster::bus::{FrameSplitter, HEADER_BYTES, decode, encode};
+use eagle_cluster::bus::{FrameSplitter, HEADER_BYTES, decode, encode};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: &[u8]| {

@@ -1,8 +1,8 @@
 //! The packed blobs and LZF without the envelope around them, so that the fuzzer reaches them directly.
 #![no_main]
 
-use eagle_server::persist::rdb::element::Element;
-use eagle_server::persist::rdb::{intset, listpack, lzf, ziplist, zipmap};
+use eagle_rdb::element::Element;
+use eagle_rdb::{intset, listpack, lzf, ziplist, zipmap};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: (u16, &[u8])| {

@@ -4,10 +4,10 @@
 #![no_main]
 
 use eagle_core::store::HashField;
-use eagle_server::persist::rdb::dump::{self, DumpError};
-use eagle_server::persist::rdb::list::{self, NodeLimits};
-use eagle_server::persist::rdb::packed_string::PackedString;
-use eagle_server::persist::rdb::{Compression, HashForm, PackedHashLimits, Value, crc64, value};
+use eagle_rdb::dump::{self, DumpError};
+use eagle_rdb::list::{self, NodeLimits};
+use eagle_rdb::packed_string::PackedString;
+use eagle_rdb::{Compression, HashForm, PackedHashLimits, Value, crc64, value};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|body: &[u8]| {

@@ -4,8 +4,8 @@
 //! well encrypted where that is needed to reach the code behind the cipher.
 #![no_main]
 
-use eagle_server::config::{Config, Live};
-use eagle_server::tls::{Accepted, Acceptor, Handshake, LiveTls, Records};
+use eagle_base::config::{Config, Live};
+use eagle_tls::{Accepted, Acceptor, Handshake, LiveTls, Records};
 use eagle_tls::{Issued, Purpose};
 use libfuzzer_sys::fuzz_target;
 

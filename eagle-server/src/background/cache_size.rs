@@ -22,10 +22,7 @@ impl Follower {
     /// Logs the cache size that `preset cache` has chosen, and starts to track it. Returns `None` if `maxmemory` does not come from that
     /// preset.
     pub(super) fn new(node: &Node) -> Option<Follower> {
-        let (config, preset) = (
-            node.config.snapshot(),
-            node.config.added().load().preset.preset,
-        );
+        let (config, preset) = (node.config.snapshot(), node.config.load().preset.preset);
         let size = (preset == Preset::Cache).then(|| CacheSize::of(&config))?;
         (size.maxmemory == config.memory.maxmemory).then(|| {
             log(size);

@@ -259,7 +259,7 @@ impl Job {
         self.aim = Some(aim);
         let (started, now_ms, density) = (Instant::now(), unix_ms(), keyspace.density());
         let memory = &node.config.load().memory;
-        let is_lfu = memory.maxmemory_policy.is_lfu();
+        let is_lfu = memory.maxmemory_policy.ranks_by_frequency();
         let is_awaited = node.is_compressor_awaited();
         let is_warm = |clock| match is_lfu {
             _ if is_awaited => false,

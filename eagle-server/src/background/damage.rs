@@ -46,7 +46,7 @@ pub fn run(node: &Node, stop: &AtomicBool) {
                 .step(node),
         }
         log_harmless_damage(&mut harmless_bytes, seals.harmless_bytes());
-        let seconds = node.config.added().load().pool.pool_checksum_period;
+        let seconds = node.config.load().pool.pool_checksum_period;
         let period = Duration::from_secs(seconds.into());
         let [sealing, rechecking] = &mut rounds;
         if seals.damage().is_none() {

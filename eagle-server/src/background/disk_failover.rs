@@ -15,7 +15,7 @@ const FAILURE_MIN: Duration = Duration::from_secs(3);
 
 /// Checks the state of the disk once a second until shutdown, and starts a failover when one is needed.
 pub(super) async fn run(node: Arc<Node>) {
-    if node.cluster.is_none() || node.config.added().load().preset.preset == Preset::None {
+    if node.cluster.is_none() || node.config.load().preset.preset == Preset::None {
         return;
     }
     let ticks = Ticks::every(Duration::from_secs(1));

@@ -110,7 +110,7 @@ pub fn run(node: &Node, stop: &AtomicBool) {
         let now = Instant::now();
         let is_bounded = node.config.load().memory.maxmemory != 0;
         growth.follow(node);
-        if is_bounded || node.config.added().load().memory.compression == StringCompression::Yes {
+        if is_bounded || node.config.load().memory.compression == StringCompression::Yes {
             small_heap.call_once(keep_heap_small);
         }
         if is_bounded

@@ -66,7 +66,7 @@ impl Placement {
         };
         let limits = [memory.maxmemory.saturating_add(excess), memory_max / 4 * 3];
         let limits = limits.into_iter().filter(|bytes| *bytes != 0);
-        let percent = u64::from(node.config.added().load().pool.pool_spare_percent);
+        let percent = u64::from(node.config.load().pool.pool_spare_percent);
         let spare = usage.used.saturating_sub(keyspace.ring_bytes()) / 100 * percent;
         let bytes_max = limits.fold(usage.used + spare, u64::min);
         // The pool ends a little above the limit. Far above it, data have gone or a limit was lowered, and the gaps are waste.

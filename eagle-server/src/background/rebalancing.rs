@@ -21,9 +21,9 @@ pub(super) fn run(node: &Arc<Node>, stop: &AtomicBool) {
     let (mut rebalancer, mut ended_at) = (None::<Rebalancer>, Instant::now());
     let mut logged = None;
     while progress::goes_on(stop) {
-        let by = node.config.added().load().rebalancing.cluster_rebalance;
+        let by = node.config.load().rebalancing.cluster_rebalance;
         node.rest(LOOK, by != RebalanceBy::No);
-        let settings = node.config.added().load().rebalancing.clone();
+        let settings = node.config.load().rebalancing.clone();
         if settings.cluster_rebalance == RebalanceBy::No {
             (rebalancer, logged) = (None, None);
             continue;

@@ -27,50 +27,34 @@ mod run;
 mod service;
 mod source;
 
-pub use gate::released::{counted, run_queued};
 pub(crate) use gate::{KeyPlaces, run_with, take_usage};
 pub use gate::{changes_keys, follow_slot_stats, named_at, only_reads, run};
-pub use notify::deliver::{deliver_published, follow_slots, publish_event, publish_expired};
+pub use notify::deliver::{deliver_published, follow_slots, publish_expired};
 pub(crate) use notify::lost_slots::ServedSlots;
-pub use request::args::{Args, parse_integer};
 pub(crate) use request::classify::classify;
-pub use request::context::{Context, Flow, Hold, Outcome};
-pub use request::errors::{self, CommandError};
-pub use request::keys::{KeyRef, KeyRefs, find as find_keys, find_routed, slots as key_slots};
-pub use request::permission::{
-    catalogue as acl_catalogue, check_user as check_permission, may_access_channel,
-    may_read_any_key, note_denial, note_unknown_certificate, script_reason,
-};
+pub use request::context::{Flow, Hold};
+pub use request::permission::{catalogue as acl_catalogue, note_unknown_certificate};
 pub(crate) use request::series::Series;
-pub use request::table::{Entry, Lookup, Table, is_declared, rename, table};
+pub use request::table::{Entry, Lookup, is_declared, rename, table};
 pub(crate) use request::types::register as register_types;
-pub use request::{forwarding, spec};
 pub use route::forward::serve_relay;
-pub use run::batch::{Batch, Counted};
+pub use run::batch::Batch;
 pub use run::bulk;
 pub(crate) use service::key_names;
-pub use service::moves;
 pub(crate) use service::replication::{ancestry, fsync_claim, kept_copy};
-pub use service::replication::{failover, follow, primary as replication};
-pub use service::{append_log, ending, evict, headroom, health, key_sizes, libraries, pool_file};
+pub use service::replication::{follow, primary as replication};
+pub use service::{append_log, ending, evict, headroom, health, key_sizes, pool_file};
 pub(crate) use service::{
     foreign_keys, foreign_nodes, leftovers, lossless_settings, own_files, replacement, search,
     sentinel, sharing, standby, step_down, unclean_pool,
 };
+pub use service::{moves, saving};
 pub use source::{SOURCES, replay};
 
 /// Clients that wait for keys.
 pub mod blocking {
     pub use super::request::blocking::*;
     pub use super::run::serve::serve_posted;
-}
-
-/// Snapshot files.
-pub mod saving {
-    pub use super::service::saving::*;
-    // Where earlier releases have them.
-    #[doc(hidden)]
-    pub use super::{gate::released::is_wanted_at_shutdown, service::ending::shut_down};
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use eagle_metrics::export::{Exposition, MetricKind};
 pub(super) fn archive(page: &mut Exposition, node: &Node) {
     let report = *node.archiving().report.lock();
     let seconds = |ms: u64| ms as f64 / 1000.0;
-    if node.config.added().load().archive.archive_mode {
+    if node.config.load().archive.archive_mode {
         page.value(
             MetricKind::Gauge,
             "eagledb_archive_lag_seconds",

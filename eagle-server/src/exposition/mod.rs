@@ -18,7 +18,7 @@ use eagle_base::config::command_line::REDIS_VERSION;
 use eagle_cluster::SLOT_COUNT;
 use eagle_core::store::DATABASES_MAX;
 use eagle_metrics::export::{Exposition, MetricKind};
-use eagle_metrics::http::{Judge, Monitoring, Pages, start_judging};
+use eagle_metrics::http::{Monitoring, Pages};
 use eagle_metrics::{CommandTotals, Counter, WorkerStats, process};
 use eagle_tls::LiveTls;
 use std::sync::atomic::Ordering;
@@ -56,18 +56,15 @@ pub fn start(
     }
     let (measured, known, judged) = (observed.clone(), observed.clone(), observed.clone());
     let records = Arc::new(page::Records::new(observed.clone()));
-    let judge: Judge = Arc::new(move || health::judge(node_of(&judged).as_deref()));
-    let viewed = judge.clone();
     let pages = Pages {
         content: records.clone(),
         metrics: Box::new(move || scrape(node_of(&measured).as_deref()).encode()),
         nodes: Box::new(move || nodes(node_of(&known).as_deref())),
-        health: Box::new(move || viewed().released()),
+        health: Box::new(move || health::judge(node_of(&judged).as_deref())),
     };
     let failed = |error| format!("Can't serve metrics on {address} port {port}: {error}");
     Ok(Some(Exposed {
-        monitoring: start_judging(address, port, Arc::new(pages), judge, tls.clone())
-            .map_err(failed)?,
+        monitoring: Monitoring::start(address, port, pages, tls.clone()).map_err(failed)?,
         recorder: page::Recorder::start(records).map_err(failed)?,
     }))
 }

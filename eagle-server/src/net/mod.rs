@@ -5,7 +5,7 @@ mod connection;
 mod sentinel_port;
 mod workers;
 
-pub use accept::listener::{Listener, bind_all, bind_configured, bind_unix};
+pub use accept::listener::{Listener, bind_configured};
 pub use accept::listening::Listening;
 pub(crate) use sentinel_port::SentinelPort;
-pub use workers::worker::{Incoming, Pool};
+pub use workers::worker::Pool;

@@ -5,7 +5,7 @@ use super::accept::listener::set_options;
 use crate::command::family::sentinel::{After, PortClient, PortFacts};
 use crate::node::services::SentinelEvent;
 use crate::node::{Node, random_hex_id};
-use eagle_base::config::Settings;
+use eagle_base::config::Config;
 use eagle_base::process::descriptors::{self, Use};
 use eagle_base::process::{socket, threads};
 use eagle_cluster::Entrance;
@@ -67,11 +67,8 @@ impl Port {
 
 impl SentinelPort {
     /// Binds `cluster-sentinel-port`. Returns `None` if that directive is not set. The error is a message for the log.
-    pub fn bind(settings: &Settings) -> Result<Option<SentinelPort>, String> {
-        let (port, network) = (
-            settings.added.sentinel.cluster_sentinel_port,
-            &settings.config.network,
-        );
+    pub fn bind(settings: &Config) -> Result<Option<SentinelPort>, String> {
+        let (port, network) = (settings.sentinel.cluster_sentinel_port, &settings.network);
         let bind = || {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
@@ -154,7 +151,7 @@ async fn accept_all(listener: TcpListener, port: Rc<Port>) {
 async fn serve(socket: TcpStream, port: &Port) -> io::Result<()> {
     let node = &port.node;
     let entrance = Entrance {
-        has_tls: node.config.added().load().sentinel.cluster_sentinel_tls,
+        has_tls: node.config.load().sentinel.cluster_sentinel_tls,
         local: Some(socket.local_addr()?),
     };
     let acceptor =

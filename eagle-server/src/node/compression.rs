@@ -1,8 +1,8 @@
 //! Decides when a write compresses its value at once, instead of leaving that to the background thread, and when it waits for that thread.
 
 use super::Node;
+use eagle_base::config::Config;
 use eagle_base::config::topic::StringCompression;
-use eagle_base::config::{Added, Config};
 use eagle_core::store::{AtOnce, Compressor};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -38,11 +38,11 @@ pub(crate) struct Modes {
 }
 
 impl Modes {
-    pub(crate) fn of(config: &Config, added: &Added) -> Modes {
+    pub(crate) fn of(config: &Config) -> Modes {
         Modes {
-            strings: added.memory.string_compression,
-            all: added.memory.compression,
-            list_depth: config.inert.list_compress_depth,
+            strings: config.memory.string_compression,
+            all: config.memory.compression,
+            list_depth: config.memory.list_compress_depth,
         }
     }
 
@@ -150,7 +150,7 @@ impl Node {
     }
 
     fn configured_modes(&self) -> Modes {
-        Modes::of(&self.config.load(), &self.config.added().load())
+        Modes::of(&self.config.load())
     }
 
     fn uptime_ms(&self) -> u64 {

@@ -122,7 +122,7 @@ impl Cursors {
     fn enter(&self, node: &Node, opener: Opener, cursor: &Cursor) -> Result<u64, Error> {
         let topology = node.cluster.as_ref().map(|cluster| cluster.topology());
         let tag = topology.map_or(0, |topology| tag_of(&topology.node(topology.myself()).id));
-        let limits = node.config.added().load().search.clone();
+        let limits = node.config.load().search.clone();
         let bytes = cursor.bytes() + OVERHEAD_BYTES;
         let claim = Claim::default();
         claim.add(bytes)?;

@@ -32,7 +32,7 @@ use eagle_acl::Acl;
 use eagle_base::clock::steady_ms;
 pub use eagle_base::clock::{ExpiryClock, unix_ms};
 use eagle_base::config::kind::Secret;
-use eagle_base::config::{Added, Config, Live, Snapshot};
+use eagle_base::config::{Config, Live, Snapshot};
 use eagle_base::propagation::Stream;
 use eagle_base::shared::{Copied, Local};
 use eagle_cluster::migrate::{SlotsInTransfer, SocketCache};
@@ -525,7 +525,6 @@ pub struct Thread {
     /// Replies wait here for lossless failover. Outside a cluster it is always off.
     pub(crate) lossless: Arc<lossless::Gate>,
     config: Local<Config>,
-    added: Local<Added>,
     topology: Local<Topology>,
 }
 
@@ -552,12 +551,6 @@ impl Thread {
     #[inline]
     pub fn with_config<T>(&self, read: impl FnOnce(&Config) -> T) -> T {
         self.config.with(self.node.config.shared(), read)
-    }
-
-    /// Reads one thing from the directives that have no field in [`Config`].
-    #[inline]
-    pub(crate) fn with_added<T>(&self, read: impl FnOnce(&Added) -> T) -> T {
-        self.added.with(self.node.config.added(), read)
     }
 
     /// The present topology of the cluster. Cheaper than asking the cluster.
@@ -684,7 +677,6 @@ impl Thread {
             turn: RefCell::default(),
             candidates: RefCell::default(),
             config: Local::default(),
-            added: Local::default(),
             topology: Local::default(),
         }
     }
@@ -718,7 +710,3 @@ pub fn login(config: &Config) -> Login {
         connector: None,
     }
 }
-
-// As released versions name it.
-#[doc(hidden)]
-pub use OwnInvalidations as Told;

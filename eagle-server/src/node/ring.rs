@@ -54,7 +54,7 @@ impl Node {
             // The backlog is needed, because the append-only files are written from it.
             _ if is_logged => true,
             // The backlog is needed, because the archive is written from it.
-            _ if self.config.added().load().archive.archive_mode => true,
+            _ if self.config.load().archive.archive_mode => true,
             // The backlog is needed, because a slot migration reads the changes of its slots from it.
             _ if self
                 .cluster

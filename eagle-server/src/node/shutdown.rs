@@ -252,13 +252,11 @@ impl Shutdown {
 /// own. The server uses [`Shutdown::obey`].
 impl Shutdown {
     /// Notes that signals are read in the caller's runtime, which has one thread.
-    #[doc(hidden)]
     pub fn watch_signals_here(&self) {
         let _ = self.signal_runtime.set(Handle::current());
     }
 
     /// Completes once that runtime has run the tasks that earlier signals have woken.
-    #[doc(hidden)]
     pub async fn signals_noticed(&self) {
         if let Some(runtime) = self.signal_runtime.get() {
             // A task that yields continues after those that the runtime's driver wakes meanwhile.

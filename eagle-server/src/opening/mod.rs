@@ -28,7 +28,7 @@ use crate::node::Node;
 use crate::node::repair::{Origin, Replacement};
 use append_only::Files;
 pub use damaged::refusal;
-use eagle_base::config::{Config, Differences, Live, Settings};
+use eagle_base::config::{Config, Live};
 use eagle_base::process::boot_id;
 use eagle_base::whole_file::superseded::SupersededPool;
 use eagle_core::pmem::{
@@ -91,18 +91,18 @@ pub struct Snapshot {
 
 /// Opens the pool and decides what to load. If `repair` is given, the pool is damaged, and a new one is filled from that source.
 pub fn open(config: &Live, repair: Option<Origin>) -> Result<Opened, String> {
-    let settings = &config.settings();
-    own_pool::take_over(&settings.config)?;
+    let settings = &config.snapshot();
+    own_pool::take_over(settings)?;
     // Resolve symbolic links in the pool's path, because a rename must move the file itself and not a link to it.
-    let home = place::pool_file(&settings.config).map(shm::behind_links);
+    let home = place::pool_file(settings).map(shm::behind_links);
     if let Some(draft) = home.as_ref().map(|home| home.with_added_extension("new")) {
         disposal::protect_from_draft(&draft, Kind::PoolDraft)
             .map_err(|error| format!("Can't set {} aside: {error}", draft.display()))?;
     }
     let settle = || home.as_deref().map_or(Ok(()), old_pool::settle);
     settle()?;
-    let kept_version = version::to_keep(settings, Differences::served_by(config).rdb_version);
-    let previous = (home.as_deref()).and_then(|home| Previous::look(&settings.config, home));
+    let kept_version = version::to_keep(settings, config.dialect().rdb_version);
+    let previous = (home.as_deref()).and_then(|home| Previous::look(settings, home));
     let attempt = || {
         let summary = previous.as_ref().map(|it| &it.summary);
         let opened = open_at(settings, home.clone(), summary, repair.clone());
@@ -115,12 +115,12 @@ pub fn open(config: &Live, repair: Option<Origin>) -> Result<Opened, String> {
     let Some(home) = &home else {
         return attempt();
     };
-    let make_room = |previous| room::make_for_pool(&settings.config, home, previous);
+    let make_room = |previous| room::make_for_pool(settings, home, previous);
     let opened = match attempt() {
         Err(_) if previous.as_ref().is_some_and(make_room) => attempt()?,
         opened => opened?,
     };
-    let superseded = room::make_for_data(&settings.config, home, previous.as_ref(), &opened);
+    let superseded = room::make_for_data(settings, home, previous.as_ref(), &opened);
     Ok(Opened {
         superseded,
         ..opened
@@ -128,12 +128,12 @@ pub fn open(config: &Live, repair: Option<Origin>) -> Result<Opened, String> {
 }
 
 fn open_at(
-    settings: &Settings,
+    settings: &Config,
     home: Option<PathBuf>,
     previous: Option<&Summary>,
     repair: Option<Origin>,
 ) -> Result<Opened, String> {
-    let (settings, has_checksums) = (&settings.config, settings.added.pool.pool_checksums);
+    let has_checksums = settings.pool.pool_checksums;
     let started = Instant::now();
     let looked = home.as_deref().map(shm::look).transpose()?;
     let shm::Looked { pool: shm, lost } = looked.unwrap_or_default();

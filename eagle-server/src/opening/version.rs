@@ -4,7 +4,7 @@
 //! finds. Its own files then have that version at the next start.
 
 use crate::command::saving;
-use eagle_base::config::Settings;
+use eagle_base::config::Config;
 use eagle_base::config::topic::preset::Preset;
 use eagle_persist::aof::{AofPlace, Manifest};
 use eagle_rdb::{VERSION, VERSION_MAX, VERSION_VALKEY};
@@ -13,11 +13,11 @@ use std::io::Read;
 use std::path::Path;
 
 /// The RDB version to write into files in place of the preset's, if there is one. `of_dialect` is the version of the server's dialect.
-pub(super) fn to_keep(settings: &Settings, of_dialect: u16) -> Option<u16> {
-    if settings.added.preset.preset == Preset::None || of_dialect != VERSION_MAX {
+pub(super) fn to_keep(config: &Config, of_dialect: u16) -> Option<u16> {
+    if config.preset.preset == Preset::None || of_dialect != VERSION_MAX {
         return None;
     }
-    let (config, place) = (&settings.config, AofPlace::of(&settings.config));
+    let place = AofPlace::of(config);
     let base = match Manifest::read(&place) {
         Ok(Some(manifest)) => manifest.base.map(|base| place.path_of(&base.name)),
         _ => Some(place.single()),

@@ -73,13 +73,11 @@ impl Broker {
     }
 
     /// [`PublishGuard::publish`] for a single message.
-    #[doc(hidden)]
     pub fn publish(&self, channel: &[u8], payload: &[u8], to: Receipt<'_>) -> usize {
         self.lock().publish(channel, payload, to)
     }
 
     /// [`PublishGuard::publish_sharded`] for a single message.
-    #[doc(hidden)]
     pub fn publish_sharded(&self, channel: &[u8], payload: &[u8], to: Receipt<'_>) -> usize {
         self.lock().publish_sharded(channel, payload, to)
     }

@@ -6,11 +6,7 @@ mod field_events;
 mod message;
 
 pub use broker::{Broker, PublishGuard, Receipt};
-pub use events::{EventChannel, KeyEvent, RemoteListeners, events_meant};
+pub use events::{EventChannel, KeyEvent, RemoteListeners};
 pub(crate) use events::{EventSource, event_patterns};
 pub(crate) use field_events::FieldEvent;
 pub use message::{Confirmation, Topic};
-
-// The name in released versions.
-#[doc(hidden)]
-pub use broker::PublishGuard as Turn;

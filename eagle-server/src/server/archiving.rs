@@ -3,7 +3,7 @@
 use crate::command::blocking;
 use crate::node::archiving::ArchiveReport;
 use crate::node::{Node, unix_ms};
-use eagle_base::config::Added;
+use eagle_base::config::Config;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -11,11 +11,11 @@ pub(super) fn configure(node: &Arc<Node>) {
     if let Some(cluster) = &node.cluster {
         node.archiving().marks.share_with(cluster);
     }
-    switch(node, &node.config.added().load(), false);
+    switch(node, &node.config.load(), false);
     let weak = Arc::downgrade(node);
     node.config
-        .on_apply_added(&["archive-mode", "standby-mode"], move |change| {
-            let (old, new) = (&change.old.added, &change.new.added);
+        .on_apply(&["archive-mode", "standby-mode"], move |change| {
+            let (old, new) = (change.old, &*change.new);
             if let Some(node) = weak.upgrade().filter(|_| old.archive != new.archive) {
                 let is_mid_stream =
                     node.is_serving.load(Ordering::Acquire) && !node.following.is_replica();
@@ -25,7 +25,7 @@ pub(super) fn configure(node: &Arc<Node>) {
         });
 }
 
-fn switch(node: &Node, settings: &Added, is_mid_stream: bool) {
+fn switch(node: &Node, settings: &Config, is_mid_stream: bool) {
     let (archiving, settings) = (node.archiving(), &settings.archive);
     archiving.marks.switch(settings.archive_mode, is_mid_stream);
     *archiving.report.lock() = ArchiveReport {

@@ -4,10 +4,10 @@ use crate::command;
 use crate::node::Node;
 use crate::node::compression::Modes;
 use crate::session::Observer;
+use eagle_base::config::Config;
+use eagle_base::config::EvictionPolicy;
 use eagle_base::config::special::EventClasses;
-use eagle_base::config::topic::Policy;
 use eagle_base::config::topic::search::Search;
-use eagle_base::config::{Config, Settings};
 use eagle_base::log;
 use eagle_cluster as cluster;
 use eagle_core::process::Collation;
@@ -35,9 +35,10 @@ const THRESHOLDS: &[&str] = &[
 fn set_thresholds(keyspace: &Keyspace, config: &Config) {
     let bound = |value: u64| u32::try_from(value).unwrap_or(u32::MAX);
     let (settings, encoding) = (keyspace.settings(), &config.encoding);
-    settings
-        .clocks_count_uses
-        .store(config.memory.maxmemory_policy.is_lfu(), Ordering::Relaxed);
+    settings.clocks_count_uses.store(
+        config.memory.maxmemory_policy.ranks_by_frequency(),
+        Ordering::Relaxed,
+    );
     let events = config.monitoring.notify_keyspace_events;
     settings
         .note_created
@@ -75,9 +76,9 @@ fn set_thresholds(keyspace: &Keyspace, config: &Config) {
 /// Tells the writers of snapshots and replication streams which modules the replicas have.
 fn follow_modules_at_replicas(node: &Node) {
     use eagle_rdb::module_type::set_at_replicas;
-    set_at_replicas(&node.config.added().load().replication.repl_modules);
-    node.config.on_apply_added(&["repl-modules"], |change| {
-        set_at_replicas(&change.new.added.replication.repl_modules);
+    set_at_replicas(&node.config.load().replication.repl_modules);
+    node.config.on_apply(&["repl-modules"], |change| {
+        set_at_replicas(&change.new.replication.repl_modules);
         Ok(())
     });
 }
@@ -92,14 +93,14 @@ fn follow_term_rules(node: &Node) {
             value_distance: search.search_multi_text_slop,
         });
     }
-    apply(&node.config.added().load().search);
+    apply(&node.config.load().search);
     let names = &[
         "search-min-stem-len",
         "search-min-phonetic-term-len",
         "search-skip-unreadable-indexes",
     ];
-    node.config.on_apply_added(names, |change| {
-        apply(&change.new.added.search);
+    node.config.on_apply(names, |change| {
+        apply(&change.new.search);
         Ok(())
     });
 }
@@ -107,16 +108,16 @@ fn follow_term_rules(node: &Node) {
 fn follow_compression(node: &Arc<Node>) {
     node.follow_compression();
     let weak = Arc::downgrade(node);
-    node.config.on_apply_added(
+    node.config.on_apply(
         &["compression", "string-compression", "list-compress-depth"],
         move |change| {
-            let memory = &mut change.new.added.memory;
+            let memory = &mut change.new.memory;
             let is_set = |name| change.directives.iter().any(|it| it.name == name);
             if !change.is_undo && is_set("compression") && !is_set("string-compression") {
                 memory.string_compression = memory.compression;
             }
             if let Some(node) = weak.upgrade() {
-                node.apply_compression(Some(Modes::of(&change.new.config, &change.new.added)));
+                node.apply_compression(Some(Modes::of(change.new)));
                 node.wake_background();
             }
             Ok(())
@@ -134,7 +135,7 @@ fn follow_collation(node: &Arc<Node>) {
         node.services().collation.store(collation);
         Some(())
     }
-    let name = &node.config.load().inert.locale_collate;
+    let name = &node.config.load().process.locale_collate;
     if apply(node, name).is_none() {
         tracing::warn!(
             "This machine lacks the locale '{name}' of locale-collate, so SORT and scripts compare strings byte by byte"
@@ -145,7 +146,7 @@ fn follow_collation(node: &Arc<Node>) {
         let Some(node) = weak.upgrade() else {
             return Ok(());
         };
-        match apply(&node, &change.new.inert.locale_collate) {
+        match apply(&node, &change.new.process.locale_collate) {
             Some(()) => Ok(()),
             // The server has started with this locale, and so without any.
             None if change.is_undo => {
@@ -158,15 +159,21 @@ fn follow_collation(node: &Arc<Node>) {
 }
 
 /// Switches the observers of commands that directives ask for.
-fn switch_observers(node: &Node, settings: &Settings) {
-    let events = settings.config.monitoring.notify_keyspace_events;
+fn switch_observers(node: &Node, settings: &Config) {
+    let events = settings.monitoring.notify_keyspace_events;
     let replacements =
         events.publish(EventClasses::OVERWRITTEN) || events.publish(EventClasses::TYPE_CHANGED);
     node.monitors.switch(Observer::Replacements, replacements);
-    let policy = settings.added.memory.maxmemory_policy;
-    let is_lrm = matches!(policy, Policy::AllkeysLrm | Policy::VolatileLrm);
+    let policy = settings.memory.maxmemory_policy;
+    let is_lrm = matches!(
+        policy,
+        EvictionPolicy::AllkeysLrm | EvictionPolicy::VolatileLrm
+    );
     node.monitors.switch(Observer::Modifications, is_lrm);
-    let is_density = matches!(policy, Policy::AllkeysDensity | Policy::VolatileDensity);
+    let is_density = matches!(
+        policy,
+        EvictionPolicy::AllkeysDensity | EvictionPolicy::VolatileDensity
+    );
     crate::memory::density::switch(&node.keyspace, is_density);
 }
 
@@ -202,9 +209,9 @@ pub(super) fn follow_config(node: &Arc<Node>) {
             }
             Ok(())
         });
-    switch_observers(node, &node.config.settings());
+    switch_observers(node, &node.config.snapshot());
     let observed = Arc::downgrade(node);
-    node.config.on_apply_added(
+    node.config.on_apply(
         &["maxmemory-policy", "notify-keyspace-events"],
         move |change| {
             if let Some(node) = observed.upgrade() {
@@ -260,14 +267,14 @@ pub(super) fn follow_cluster_config(node: &Node) {
 }
 
 fn follow_profile(node: &Node, cluster: Weak<cluster::Cluster>) {
-    let apply = move |settings: &Settings| {
+    let apply = move |settings: &Config| {
         if let Some(cluster) = cluster.upgrade() {
             cluster::start::apply_profile(&cluster, settings);
         }
     };
-    apply(&node.config.settings());
+    apply(&node.config.snapshot());
     node.config
-        .on_apply_added(cluster::start::PROFILE_DIRECTIVES, move |change| {
+        .on_apply(cluster::start::PROFILE_DIRECTIVES, move |change| {
             apply(change.new);
             Ok(())
         });

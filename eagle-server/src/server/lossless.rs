@@ -29,9 +29,9 @@ pub(super) fn guard_fsync_claim(node: &Arc<Node>) {
 
 /// Applies the directives now, and whenever they change.
 pub(super) fn configure(node: &Arc<Node>) -> Result<(), String> {
-    apply(node, &node.config.settings())?;
+    apply(node, &node.config.snapshot())?;
     let weak = Arc::downgrade(node);
-    node.config.on_apply_added(DIRECTIVES, move |change| {
+    node.config.on_apply(DIRECTIVES, move |change| {
         let Some(node) = weak.upgrade() else {
             return Ok(());
         };

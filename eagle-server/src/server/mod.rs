@@ -42,7 +42,6 @@ use crate::opening;
 use crate::server::service_manager::ServiceManager;
 use eagle_acl::{Acl, Declaration};
 use eagle_base::clock::steady_s;
-use eagle_base::config::Added;
 use eagle_base::config::file::Startup;
 use eagle_base::config::topic::PubsubDefault;
 use eagle_base::config::{Config, Live};
@@ -63,18 +62,20 @@ use zeroize::Zeroize;
 
 /// Runs a server until it is told to end. `title` is `None` if the process title cannot be changed. The process must
 /// already be in its working directory.
-pub fn run(startup: Startup, added: Added, title: Option<ProcTitle>) -> ExitCode {
+pub fn run(startup: Startup, title: Option<ProcTitle>) -> ExitCode {
     let Startup {
         config,
         file,
         inert,
         doubts,
         mut users,
+        texts,
         ..
     } = startup;
+    command::sharing::texts::note_configuration(texts);
     // Must be done before there are other threads.
     let signals = Signals::take(&SIGNALS).ok();
-    let config = Live::with_added(config, added);
+    let config = Live::new(config);
     let settings = config.snapshot();
     panics::filter_messages();
     if let Err(error) = log::start(&settings.process.logfile, settings.process.loglevel as u8) {
@@ -119,7 +120,7 @@ fn load_users(settings: &Config, lines: &[Vec<Vec<u8>>]) -> Result<Acl, String> 
                 .to_owned(),
         );
     }
-    let acl = Acl::new(command::acl_catalogue()).showing(settings.manners());
+    let acl = Acl::new(command::acl_catalogue()).showing(settings.dialect());
     if !security.requirepass.is_empty() {
         acl.set_default_password(security.requirepass.as_bytes());
     }
@@ -176,7 +177,7 @@ fn serve(
     tracing::warn!(
         "EagleDB version={}, Redis compatibility={}, bits=64, commit={}, pid={}",
         env!("CARGO_PKG_VERSION"),
-        eagle_base::config::Differences::served_by(&config).redis_version,
+        config.dialect().redis_version,
         eagle_base::build::commit(),
         std::process::id()
     );
@@ -234,7 +235,7 @@ fn run_node(
         let _inside = runtime.enter();
         net::bind_configured(&settings)?
     };
-    let sentinel_port = net::SentinelPort::bind(&config.settings())?;
+    let sentinel_port = net::SentinelPort::bind(&config.snapshot())?;
     // Log the port, so that the operator or a start script can see it.
     tracing::warn!(
         "Listening on port {}, PID: {}",
@@ -270,7 +271,7 @@ fn run_node(
     let of_cluster = running.as_ref().map(|running| running.cluster.clone());
     {
         let _inside = runtime.enter();
-        cluster::seeds::start(of_cluster.as_ref(), &config.settings())?;
+        cluster::seeds::start(of_cluster.as_ref(), &config.snapshot())?;
     }
     let node = Node::new(
         config,

@@ -29,7 +29,7 @@ impl Node {
     ) -> Node {
         let history = History::open(&keyspace);
         let append_log = AppendLog::new(keyspace.clone());
-        let dialect = eagle_base::config::Differences::served_by(&config);
+        let dialect = config.dialect();
         Node {
             config,
             config_file,
@@ -65,7 +65,7 @@ impl Node {
             tap: Default::default(),
             sources: command::SOURCES,
             latency: Default::default(),
-            scripts: eagle_script::Shared::in_dialect(dialect),
+            scripts: eagle_script::Shared::new(dialect),
             rates: Default::default(),
             used_peak: Default::default(),
             shutdown: Default::default(),

@@ -4,9 +4,8 @@ use crate::command;
 use crate::server;
 use eagle_acl::{Acl, Declaration, RuleError, syntax_error_cause};
 use eagle_admin as admin;
-use eagle_base::config::Added;
 use eagle_base::config::command_line::{
-    Invocation, Sources, help_text, test_memory_usage, version_text_for,
+    Invocation, Sources, help_text, test_memory_usage, version_text,
 };
 use eagle_base::config::file::{self, ConfigError, Startup, Surroundings};
 use eagle_base::log;
@@ -58,7 +57,7 @@ pub fn main() -> ExitCode {
             let mut sources = Sources::from_args(&words[1..]);
             sources.defaults = std::env::var_os(DEFAULTS).unwrap_or_default().into_vec();
             // Scripts read the first line and close the pipe, which is no error.
-            let text = version_text_for(&sources) + "\n";
+            let text = version_text(&sources) + "\n";
             let _ = io::Write::write_all(&mut io::stdout(), text.as_bytes());
         }
         Invocation::Help => print!("{}", help_text(&program)),
@@ -86,7 +85,7 @@ fn is_word(argument: &[u8]) -> bool {
 }
 
 fn run(program: &str, sources: &Sources) -> ExitCode {
-    let (startup, added) = match load(sources) {
+    let startup = match load(sources) {
         Ok(loaded) => loaded,
         // An unreadable file is reported in the log, which is still standard output.
         Err(error @ ConfigError::Unreadable { .. }) => {
@@ -116,7 +115,7 @@ fn run(program: &str, sources: &Sources) -> ExitCode {
         .set_proc_title
         .then(|| proc_title(program, startup.file.as_deref()))
         .flatten();
-    server::run(startup, added, title)
+    server::run(startup, title)
 }
 
 /// The process title, if it can be changed.
@@ -126,7 +125,7 @@ fn proc_title(program: &str, config_file: Option<&Path>) -> Option<ProcTitle> {
     Some(ProcTitle::new(area, program.to_owned(), config_file))
 }
 
-fn load(sources: &Sources) -> Result<(Startup, Added), ConfigError> {
+fn load(sources: &Sources) -> Result<Startup, ConfigError> {
     let dir = std::env::current_dir()
         .map_or_else(|_| "/".to_owned(), |dir| dir.to_string_lossy().into_owned());
     let mut around = Surroundings {
@@ -135,9 +134,7 @@ fn load(sources: &Sources) -> Result<(Startup, Added), ConfigError> {
         is_command: &command::is_declared,
         check_user: &check_user,
     };
-    let (startup, added, texts) = file::load_with_texts(sources, &mut around)?;
-    command::sharing::texts::note_configuration(texts);
-    Ok((startup, added))
+    file::load(sources, &mut around)
 }
 
 /// Checks a `user` line. As in Redis, the rule's index in an error counts from the first word of the line.

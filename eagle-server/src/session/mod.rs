@@ -27,35 +27,34 @@ mod watch;
 mod watch_elsewhere;
 
 pub(crate) use blocked::distinct_keys;
-pub use blocked::{Answer, Arrival, Awaited, BlockedTable, Claim, ReadyKey, Waiter, timed_out};
-pub use caching::{Caching, CachingFlags};
+pub use blocked::{Answer, Arrival, Awaited, BlockedTable, ReadyKey, Waiter, timed_out};
+pub use caching::CachingFlags;
 pub(crate) use census::{Census, LastCensus};
 pub(crate) use destinations::SlotPair;
 pub(crate) use fieldsets::Fieldsets;
-pub use handover::{Handover, Taker, Words};
+pub use handover::{Handover, Taker};
 pub(crate) use hangup::without_gone;
 pub use hangup::{has_hung_up, hung_up};
 pub(crate) use hot_keys::{Cost, HotKeys, HotKeysRun, HotKeysTerms, Metric};
 pub(crate) use key_samples::{HotKey, SAMPLED_ONE_IN};
 pub(crate) use loan::{LENT_BYTES_MIN, Loan};
 pub use lock_wait::LockWait;
-pub use memory::ClientMemory;
 pub use monitors::Monitors;
 pub(crate) use monitors::Observer;
+pub use multi::Multi;
 pub(crate) use multi::Queue;
-pub use multi::{Multi, Queued};
 pub use offer::{ADDRESS_BYTES_MAX, ReplicaOffer};
 pub(crate) use origin::Origin;
+pub use outbox::Message;
 pub(crate) use outbox::SHARED_BYTES_MIN;
-pub use outbox::{Message, Outbox};
 pub use pause::{Pause, PauseMode, PausedBy};
 pub use registry::{
     Alert, ClientFilter, ClientInfo, ClientKind, OUTPUT_BYTES_FREE, Registry, WaitEnd,
 };
 pub(crate) use rights::Rights;
-pub use subscriptions::{EventScope, Subscriptions, Topics};
+pub use subscriptions::{EventScope, Topics};
 pub(crate) use turns::Turns;
-pub use watch::{WatchFlag, WatchTable, Watched};
+pub use watch::{WatchTable, Watched};
 pub use watch_elsewhere::WatchedElsewhere;
 
 use crate::memory::pressure::Demand;

@@ -77,11 +77,11 @@ impl Queue {
         self.has_secrets |= has_secrets;
         self.words.extend(argv.iter().map(|word| {
             if !has_secrets {
-                return SmallVec::from_slice_copy(word);
+                return SmallVec::from(*word);
             }
             // When the list grows, it leaves a copy of each inline word behind.
             let mut apart = SmallVec::with_capacity(word.len().max(INLINE_BYTES + 1));
-            apart.extend_from_slice(word);
+            apart.extend_from_slice_copy(word);
             apart
         }));
     }

@@ -323,7 +323,7 @@ fn as_seen_by<'k>(client: &ClientInfo, keys: &[&'k [u8]]) -> Option<SmallVec<&'k
     let rules = user.map(|user| user.user());
     let may_read = |key: &&[u8]| rules.as_ref().is_none_or(|rules| may_read_key(rules, key));
     let said = |key| namespace.map_or(Some(key), |own| own.said(key));
-    let seen: SmallVec<_> = keys
+    let seen: SmallVec<_, _> = keys
         .iter()
         .copied()
         .filter(may_read)
@@ -424,10 +424,6 @@ fn invalidation(client: &ClientInfo, protocol: Protocol, stale: Stale<'_>) -> By
     }
     out.take()
 }
-
-// The name in released versions.
-#[doc(hidden)]
-pub use turn_changes::TurnChanges as Turn;
 
 #[cfg(test)]
 mod tests {

@@ -58,7 +58,7 @@ impl Table {
             }
             return;
         }
-        shard.insert(key.into(), SmallVec::from_slice_copy(&[id]));
+        shard.insert(key.into(), SmallVec::from([id]));
         self.items.fetch_add(1, Ordering::Relaxed);
         self.keys.fetch_add(1, Ordering::SeqCst);
     }

@@ -10,10 +10,8 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use eagle_server::persist::rdb::dump::{self, DumpError};
-use eagle_server::persist::rdb::{
-    Compression, HashForm, PackedHashLimits, Value, crc64, string, value,
-};
+use eagle_rdb::dump::{self, DumpError};
+use eagle_rdb::{Compression, HashForm, PackedHashLimits, Value, crc64, string, value};
 use eagledb_tests::{Client, Launch, Reply, Server, binary, skip};
 
 type Hash = BTreeMap<Vec<u8>, Vec<u8>>;

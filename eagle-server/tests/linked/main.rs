@@ -7,6 +7,5 @@ mod dump_redis;
 mod fuzz_seeds;
 mod redis_rs;
 mod references;
-mod released_items;
 mod restore;
 mod scripts;

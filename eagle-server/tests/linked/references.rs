@@ -9,7 +9,7 @@ use clap::{Arg, Command};
 use eagle_base::config::command_line::help_text;
 use eagle_base::config::directive::{self, Directive, Flags};
 use eagle_base::config::{Config, Dialect, elsewhere};
-use eagle_server::command::{Entry, table};
+use eagle_server::reference::{CommandRow, commands};
 use regex::Regex;
 
 const MARK: &str = "<!-- The rest is generated: EAGLEDB_WRITE_REFERENCES=1 cargo test --workspace --test linked references:: -->\n";
@@ -96,24 +96,20 @@ fn the_reference_of_the_command_line_is_current() {
 
 #[test]
 fn the_reference_of_the_commands_is_current() {
-    let mut groups: BTreeMap<&str, Vec<&Entry>> = BTreeMap::new();
-    for entry in table().entries() {
-        // A container is listed only if it also runs without a subcommand.
-        if entry.subcommands.is_empty() || entry.command.accepts(1) {
-            let group = groups.entry(entry.command.docs.group).or_default();
-            group.push(entry);
-        }
+    let mut groups: BTreeMap<&str, Vec<CommandRow>> = BTreeMap::new();
+    for command in commands() {
+        groups.entry(command.group).or_default().push(command);
     }
     let links = groups.keys().map(|group| format!("[{group}](#{group})"));
     let mut text = paragraph(&format!(
         "Groups: {}.",
         links.collect::<Vec<_>>().join(", ")
     ));
-    for (group, mut entries) in groups {
-        entries.sort_by_key(|entry| entry.full_name.replace('|', " "));
+    for (group, mut rows) in groups {
+        rows.sort_by_key(|command| command.name.replace('|', " "));
         text += &format!("\n## {group}\n");
         let columns = ["command", "arguments", "arity", "flags", "since"];
-        text += &table_of(&columns, entries.into_iter().map(command_row));
+        text += &table_of(&columns, rows.iter().map(command_row));
     }
     check("commands.md", &text);
 }
@@ -251,10 +247,10 @@ fn option_row(option: &Arg) -> String {
     row(&[&code(&name), &default, &sentence(&help)])
 }
 
-fn command_row(entry: &Entry) -> String {
-    let (name, docs) = (entry.full_name.as_str(), &entry.command.docs);
+fn command_row(command: &CommandRow) -> String {
+    let name = command.name;
     let container = name.split('|').next().unwrap_or(name);
-    let version = docs.since.strip_suffix(".0").unwrap_or(docs.since);
+    let version = command.since.strip_suffix(".0").unwrap_or(command.since);
     let mut since = if OWN.contains(&name) {
         "EagleDB".to_owned()
     } else if FROM_VALKEY.contains(&name) || FROM_VALKEY.contains(&container) {
@@ -262,24 +258,26 @@ fn command_row(entry: &Entry) -> String {
     } else {
         version.to_owned()
     };
-    if !docs.deprecated.0.is_empty() {
+    if command.is_deprecated {
         since += ", deprecated";
     }
-    if docs.is_internal {
+    if command.is_internal {
         since += ", internal";
     }
     row(&[
         &name.replace('|', " ").to_uppercase(),
-        &code(&ANNOTATIONS.replace_all(docs.syntax, "")),
-        &entry.command.arity.to_string(),
-        &entry.command.flags.names().collect::<Vec<_>>().join(" "),
+        &code(&ANNOTATIONS.replace_all(command.syntax, "")),
+        &command.arity.to_string(),
+        &command.flags.join(" "),
         &since,
     ])
 }
 
 fn directive_row(directive: &Directive) -> String {
     let default_in = |dialect| {
-        let shown = directive.show(&Config::defaults_of(dialect));
+        let mut given = Config::default();
+        given.process.dialect = dialect;
+        let shown = given.implied().show(directive);
         code(&String::from_utf8(shown).expect("defaults are text"))
     };
     let has = |flag| directive.flags.has(flag);
@@ -305,7 +303,7 @@ fn directive_row(directive: &Directive) -> String {
     notes.extend(marks.map(|(_, mark)| mark.to_owned()));
     let mut notes = notes.join("; ");
     if has(Flags::OWN) {
-        let meaning = directive::meaning(directive);
+        let meaning = directive.meaning();
         assert!(meaning.ends_with('.'), "{} needs a comment", directive.name);
         notes = match notes.split_at_checked(1) {
             Some((first, rest)) => format!("{meaning} {}{rest}.", first.to_uppercase()),
@@ -322,7 +320,7 @@ fn directive_row(directive: &Directive) -> String {
 
 /// The words that a directive takes, if its error for another word lists them.
 fn choices(directive: &Directive) -> Option<String> {
-    let refusal = directive.assign(&mut Config::default(), &[b"?"]).err()?;
+    let refusal = Config::default().assign(directive, &[b"?"]).err()?;
     let refusal = refusal.to_string();
     let (_, words) = refusal.split_once("must be one of the following: ")?;
     // The error is that of Redis 7.0, which lacks these.
@@ -337,7 +335,7 @@ fn choices(directive: &Directive) -> Option<String> {
     ]
     .into_iter();
     let later = later.filter(|word| {
-        let taken = directive.assign(&mut Config::default(), &[word.as_bytes()]);
+        let taken = Config::default().assign(directive, &[word.as_bytes()]);
         taken.is_ok() && !words.contains(word)
     });
     (!directive.is_many()).then(|| listed(words.split(", ").chain(later)))

@@ -194,7 +194,7 @@ fn restore_with(payload: &[u8], options: &[&str]) -> Vec<Vec<u8>> {
 
 /// A value with a correct version and checksum.
 fn forged(value: &[u8]) -> Vec<u8> {
-    use eagle_server::persist::rdb::{VERSION, crc64};
+    use eagle_rdb::{VERSION, crc64};
     let mut out = [value, &VERSION.to_le_bytes()].concat();
     out.extend_from_slice(&crc64::checksum(&out).to_le_bytes());
     out

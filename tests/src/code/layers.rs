@@ -27,7 +27,7 @@ pub const CRATES: [Layers; 3] = [
     Layers {
         crate_dir: "eagle-server",
         layers: &[
-            &["released", "server"],
+            &["reference", "server"],
             &["background", "exposition"],
             &["opening"],
             &["net"],
@@ -42,7 +42,7 @@ pub const CRATES: [Layers; 3] = [
     Layers {
         crate_dir: "eagle-server/crates/base",
         layers: &[
-            &["process", "released"],
+            &["process"],
             &["config", "position"],
             &[
                 "build",
@@ -111,7 +111,6 @@ pub const FLOORS: &[Floors] = &[
         module: "store",
         crate_dir: "eagle-core",
         floors: &[
-            &["released"],
             // What works on the whole keyspace, mostly beside commands.
             &[
                 "check",

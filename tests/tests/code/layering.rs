@@ -147,7 +147,7 @@ fn places_in_product(pattern: &str, exempt: &str) -> Vec<String> {
 fn only_the_tables_tell_dialects_apart() {
     let by_name = r"(?x-u) (is|like)_(redis|valkey)\b | product(\(\))?(\.\w+)?\s[!=]=
         | ([!=]=\s | matches!.* | let\s) (Dialect|Family)::[RV] | (Dialect|Family)::[RV]\w+\)?\s(=>|\||if)";
-    let faults = places_in_product(by_name, r"/(dialect|released)\.rs|crates/admin/");
+    let faults = places_in_product(by_name, r"/dialect\.rs|crates/admin/");
     assert!(faults.is_empty(), "add a row to dialect.rs: {faults:#?}");
 }
 
@@ -177,24 +177,6 @@ fn one_file_calls_handlers() {
     let is_allowed = |place: &String| place.contains("command/run/invoke.rs");
     assert!(!calls.is_empty(), "the field has another name now");
     assert!(calls.iter().all(is_allowed), "{calls:#?}");
-}
-
-/// The field does not say which of its meanings a reader relies on.
-#[test]
-fn the_origin_of_a_request_is_asked_named_questions() {
-    let reads = places_in_product(r"(?-u)session\.is_primary\b", "^eagle-core/|/crates/");
-    assert!(reads.is_empty(), "ask `Session::origin`: {reads:#?}");
-}
-
-#[test]
-fn released_items_are_only_exported() {
-    let [mut uses, exports] = [
-        r"(?-u)\breleased::|::released\b",
-        "(?-u)pub use .*released::",
-    ]
-    .map(|pattern| places_in_product(pattern, r"/released\.rs"));
-    uses.retain(|place| !exports.contains(place));
-    assert!(uses.is_empty(), "use the present names: {uses:#?}");
 }
 
 #[test]

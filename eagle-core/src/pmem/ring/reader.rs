@@ -213,7 +213,6 @@ impl RingReader {
 
     /// Wakes `waker` once more than one part in `share` of the ring is unread, or an appending thread waits for room. That may be
     /// now. It replaces the waker of an earlier call, but not that of [`RingReader::poll`].
-    #[doc(hidden)]
     pub fn set_alarm(&self, share: u64, waker: &Waker) {
         let mut producer = self.shared.ring.producer.lock();
         let position = match producer.waiting {

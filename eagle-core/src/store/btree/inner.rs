@@ -20,7 +20,7 @@ pub(super) struct Child {
 }
 
 /// Children of an inner node.
-pub(super) type Children = SmallVec<Child, INNER_MAX + 1>;
+pub(super) type Children = SmallVec<Child, { INNER_MAX + 1 }>;
 
 /// An inner node, its head read.
 #[derive(Clone, Copy)]
@@ -51,8 +51,8 @@ impl Inner {
             capacity,
             len: children.len(),
         };
-        let mut image: SmallVec<u64, inner_words(INNER_MAX)> =
-            SmallVec::from_elem(0, inner_words(capacity));
+        let mut image: SmallVec<u64, { inner_words(INNER_MAX) }> =
+            smallvec::from_elem(0, inner_words(capacity));
         image[0] = head.raw();
         let (weights, ats, firsts) = (
             INNER_HEAD_WORDS,
@@ -238,7 +238,7 @@ impl Inner {
         words.store_words(self.weight_at(index), &weights)?;
         words.store_words(self.child_at(index), &ats)?;
         if O::KEYED {
-            let firsts: SmallVec<u64, 2 * INNER_MAX> = children
+            let firsts: SmallVec<u64, { 2 * INNER_MAX }> = children
                 .iter()
                 .flat_map(|child| [child.first.a, child.first.b])
                 .collect();

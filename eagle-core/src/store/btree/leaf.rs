@@ -10,7 +10,7 @@ use crate::store::error::StoreError;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Entries of a leaf, in order.
-pub(super) type Entries = SmallVec<LeafEntry, LEAF_MAX + 1>;
+pub(super) type Entries = SmallVec<LeafEntry, { LEAF_MAX + 1 }>;
 
 /// A leaf, its line read.
 #[derive(Clone, Copy)]

@@ -42,7 +42,6 @@ const HOT_READS_MIN: u32 = 4;
 
 /// The goal of a walk over all keys: what the walk does with the values that it finds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Aim {
     /// Only count the values.
     #[default]
@@ -55,7 +54,6 @@ pub enum Aim {
 
 /// The result of one complete walk of the compressor over all keys.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Walked {
     /// The total size in bytes of the old blobs that the walk has replaced and freed.
     pub freed_bytes: u64,
@@ -127,7 +125,6 @@ impl Compressor {
     }
 
     /// Whether a value has shrunk since the last call.
-    #[doc(hidden)]
     pub fn take_has_gained(&mut self) -> bool {
         std::mem::take(&mut self.has_gained)
     }

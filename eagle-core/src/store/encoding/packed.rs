@@ -75,7 +75,7 @@ impl<'a> Packed<'a> {
         let mut edits = self.locate(pairs.len(), index_of);
         let (found, end) = (edits.len(), self.rest.len());
         if found < pairs.len() {
-            let mut is_new = SmallVec::<bool, 32>::from_elem(true, pairs.len());
+            let mut is_new = smallvec::from_elem::<bool, 32>(true, pairs.len());
             edits.iter().for_each(|(_, index)| is_new[*index] = false);
             let new = (0..pairs.len()).filter(|index| is_new[*index]);
             edits.extend(new.map(|index| (end..end, index)));

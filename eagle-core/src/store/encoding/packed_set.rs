@@ -178,7 +178,7 @@ impl<'a> GrownSet<'a> {
             let len = u8::try_from(bytes.len()).expect("longer members go to a table");
             self.marks.push(mark);
             self.lens.push(len);
-            self.bytes.extend_from_slice(bytes);
+            self.bytes.extend_from_slice_copy(bytes);
         }
     }
 

@@ -16,7 +16,7 @@
 //! A run is the whole of a small list, and what fills the chunks of a large one. Reading is bounds-checked and stops at
 //! the first thing that makes no sense, so damaged bytes cost elements but never a panic.
 
-use smallvec::{Array, SmallVec};
+use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::ops::Range;
 
@@ -60,11 +60,11 @@ fn varint_bytes(value: usize) -> usize {
 
 /// Appends an element.
 #[inline]
-pub(crate) fn push<A: Array<Item = u8>>(out: &mut SmallVec<A>, element: Text<'_>) {
+pub(crate) fn push<const N: usize>(out: &mut SmallVec<u8, N>, element: Text<'_>) {
     let mut between = |tag: u8, bytes: &[u8]| {
         out.reserve(bytes.len() + 2);
         out.push(tag);
-        out.extend_from_slice(bytes);
+        out.extend_from_slice_copy(bytes);
         out.push(tag);
     };
     match element {
@@ -85,8 +85,8 @@ pub(crate) fn push<A: Array<Item = u8>>(out: &mut SmallVec<A>, element: Text<'_>
             }
             head[count] &= 0x7f;
             out.reserve(bytes.len() + 2 * (1 + count));
-            out.extend_from_slice(&head[..=count]);
-            out.extend_from_slice(bytes);
+            out.extend_from_slice_copy(&head[..=count]);
+            out.extend_from_slice_copy(bytes);
             out.extend(head[..=count].iter().rev().copied());
         }
     }

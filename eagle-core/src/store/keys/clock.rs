@@ -15,14 +15,12 @@ use crate::store::view::View;
 
 impl View<'_> {
     /// Like [`View::note_uses`] for one key, after a command that has used no other database. The main key needs no new look-up.
-    #[doc(hidden)]
     #[inline]
     pub fn note_used_at(&self, db: u8, key: &[u8], clock: u32) {
         self.note_use(db, key, |_| clock);
     }
 
     /// Updates the access time of one key. `next` computes the new value from the current one.
-    #[doc(hidden)]
     #[inline]
     pub fn note_use(&self, db: u8, key: &[u8], next: impl FnMut(u32) -> u32) {
         match self.notes.main_key.take() {
@@ -74,7 +72,6 @@ impl View<'_> {
 
 impl Keyspace {
     /// Writes the access times that are kept outside the pool to `out`.
-    #[doc(hidden)]
     pub fn save_clocks(&self, out: &mut dyn Write) -> io::Result<()> {
         out.write_all(&self.access_times_header(self.density.tick()).to_le_bytes())?;
         self.pool().save_clocks(out)
@@ -82,7 +79,6 @@ impl Keyspace {
 
     /// Restores the access times that `save_clocks` wrote, except for keys that have been used since. Ignores the data if they were saved
     /// for another pool, or under another kind of eviction policy.
-    #[doc(hidden)]
     pub fn restore_clocks(&self, from: &mut dyn BufRead) -> io::Result<()> {
         let mut head = [0; 8];
         from.read_exact(&mut head)?;
@@ -99,7 +95,6 @@ impl Keyspace {
 
     /// Returns a code for the kind of access data that keys hold under the current eviction policy: 0 for access times, 1 for LFU counters,
     /// and 2 for density counters.
-    #[doc(hidden)]
     pub fn clock_kind(&self) -> u8 {
         match self.settings().fresh_clock() {
             FreshClock::Time => 0,

@@ -109,7 +109,6 @@ impl View<'_> {
 
     /// About how many bytes the entry at `key` and its value take when they are not compressed. The result tells nothing about whether
     /// they are, or how well they shrink: that would let a user confirm a guess at another user's value. The slot is locked.
-    #[doc(hidden)]
     pub fn plain_bytes(&self, db: u8, key: &[u8], samples: usize) -> Option<u64> {
         let reader = self.reader();
         let here = self.lookup(&reader, db, self.slot_of(key), key)?;
@@ -147,7 +146,6 @@ impl View<'_> {
     }
 
     /// Like [`View::value_bytes`], but in bounded time: the size of a long value is estimated from its length alone.
-    #[doc(hidden)]
     pub fn rough_value_bytes(&self, db: u8, key: &[u8]) -> Option<u64> {
         const MEASURED_LEN_MAX: u64 = 1024;
         const SAMPLES: usize = 3;

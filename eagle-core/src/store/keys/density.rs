@@ -87,9 +87,7 @@ struct Counters {
 
 /// Counts of keys that were used again. They show whether the density policy does better than LRU. The *horizon* is the age up to which LRU
 /// would keep a key.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Reuses {
     /// The number of reads of keys that were older than the horizon. Under LRU, these reads would have been misses.
     pub late_reads: u32,
@@ -114,7 +112,6 @@ pub struct Density {
 
 impl Keyspace {
     /// The state of the density policies.
-    #[doc(hidden)]
     #[inline]
     pub fn density(&self) -> &Density {
         &self.density
@@ -123,7 +120,6 @@ impl Keyspace {
 
 impl Density {
     /// The number of ticks in a turnover, which is the period in which the cache evicts as many bytes as it holds.
-    #[doc(hidden)]
     pub const TURNOVER_TICKS: u32 = 64;
 
     /// Returns true if the access data of keys hold density counters, and false if they hold plain LFU counters.
@@ -160,21 +156,18 @@ impl Density {
     }
 
     /// The age in ticks up to which plain LRU would keep a key. It is `TURNOVER_TICKS` until it is set.
-    #[doc(hidden)]
     #[inline]
     pub fn horizon(&self) -> u32 {
         TURNOVER_TICKS.wrapping_sub(self.horizon_lack.load(Relaxed))
     }
 
     /// Sets the horizon: the age in ticks up to which plain LRU would keep a key.
-    #[doc(hidden)]
     pub fn set_horizon(&self, ticks: u32) {
         let lack = TURNOVER_TICKS.wrapping_sub(ticks);
         self.horizon_lack.store(lack, Relaxed);
     }
 
     /// Returns the counts of reused keys since the last call, and resets them to zero.
-    #[doc(hidden)]
     pub fn take_reuses(&self) -> Reuses {
         Reuses {
             late_reads: self.counters.late_reads.swap(0, Relaxed),
@@ -184,7 +177,6 @@ impl Density {
     }
 
     /// Returns the number of ticks since the last use of a key. `clock` is the key's access data.
-    #[doc(hidden)]
     #[inline]
     pub fn age(&self, clock: u32) -> u32 {
         let age = u32::from(self.tick().wrapping_sub((clock >> 8) as u16));
@@ -205,7 +197,6 @@ impl Density {
     }
 
     /// A key's count of uses as it was stored at its last use.
-    #[doc(hidden)]
     #[inline]
     pub fn counter(clock: u32) -> u8 {
         match clock & FLAGS {
@@ -226,7 +217,6 @@ impl Density {
     }
 
     /// Returns true if a key was created or overwritten in the current tick. `clock` is the key's access data.
-    #[doc(hidden)]
     pub fn is_just_written(&self, clock: u32) -> bool {
         Density::flag(clock, self.age(clock)) != 0
     }
@@ -270,7 +260,6 @@ impl Density {
     }
 
     /// The access data of a key that is created now.
-    #[doc(hidden)]
     pub fn after_creation(&self, key: &HashedKey<'_>) -> u32 {
         self.of_new_key(key.hash())
     }
@@ -283,7 +272,6 @@ impl Density {
     }
 
     /// Notes that a client has read a key that is missing. If the key was evicted, that counts as its return, even if nobody writes it.
-    #[doc(hidden)]
     pub fn note_missed(&self, key: &HashedKey<'_>) {
         self.count_return(key.hash());
     }
@@ -325,7 +313,6 @@ impl Density {
 
     /// Returns an eviction score that ranks keys as LRU does, except that keys in constant use are evicted last. A key with many uses also
     /// outlasts the keys that were written in its tick: a burst can fill a small cache within one tick.
-    #[doc(hidden)]
     #[inline]
     pub fn score_by_age(&self, clock: u32) -> u64 {
         match self.age(clock) {
@@ -338,7 +325,6 @@ impl Density {
     /// Returns an eviction score that ranks keys strictly as LRU does. Keys that were last used in the same tick are evicted in this order:
     /// first the keys that were only read, then the overwritten keys, and last the newly created keys. Within each group, keys with fewer
     /// uses go first. Access data that were written under LRU or LFU keep their order too.
-    #[doc(hidden)]
     #[inline]
     pub fn score_by_age_alone(&self, clock: u32) -> u64 {
         Density::least_score_at(self.age(clock)) + u64::from(!(clock as u8))
@@ -346,7 +332,6 @@ impl Density {
 
     /// Returns the lowest eviction score that a key of this `age` can have. Every younger key has a lower score, both from `score` and from
     /// `score_by_age`. This holds only for an `age` of up to a quarter of a turnover.
-    #[doc(hidden)]
     #[inline]
     pub fn least_score_at(age: u32) -> u64 {
         u64::from(age) << 8
@@ -366,7 +351,6 @@ impl Density {
     }
 
     /// The number of evicted keys that the table of ghosts can remember.
-    #[doc(hidden)]
     pub fn ghost_count(&self) -> u64 {
         self.ghost_bytes() / size_of::<AtomicU32>() as u64
     }

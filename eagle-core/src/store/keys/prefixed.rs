@@ -17,7 +17,6 @@ const FEW: u32 = 128;
 impl Keyspace {
     /// Counts about `budget` keys in advance, so that [`View::count_prefixed`] has less to do. Returns true if the caller should call
     /// again, and false if the count is complete or the slot is busy.
-    #[doc(hidden)]
     pub fn count_prefixed_step(
         &self,
         worker: &mut Worker,
@@ -41,7 +40,6 @@ impl Keyspace {
 impl<'a> View<'a> {
     /// The keys that begin with `prefix`, and those of them that have an expiry. Expired keys count until they are removed.
     /// In a view that has locked the slot, only the first call walks it.
-    #[doc(hidden)]
     pub fn count_prefixed(&self, db: u8, prefix: &[u8]) -> (u32, u32) {
         let slot = key_slot(prefix);
         let all = self.slot_counts(db, slot);
@@ -84,7 +82,6 @@ impl<'a> View<'a> {
     }
 
     /// A random key that begins with `prefix`, and has not expired.
-    #[doc(hidden)]
     pub fn random_prefixed(
         &self,
         db: u8,
@@ -112,7 +109,6 @@ impl<'a> View<'a> {
     /// then the keys are not noted as [lost](View::lost). After an error, the caller must roll back.
     ///
     /// `removed` gets each of the keys. Without it, the slot may need no walk.
-    #[doc(hidden)]
     pub fn flush_prefixed(
         &mut self,
         db: u8,

@@ -41,7 +41,7 @@ const STRETCH_LOOKS_MAX: usize = 64;
 /// So many stretches wait for memory together.
 const STRETCHES_MAX: usize = 8;
 
-type Records = SmallVec<Record, STRETCHES_MAX * STRETCH_KEYS>;
+type Records = SmallVec<Record, { STRETCHES_MAX * STRETCH_KEYS }>;
 
 /// The keys among which one is drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

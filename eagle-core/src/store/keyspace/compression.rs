@@ -21,7 +21,6 @@ const READ_KEY_BYTES_MAX: usize = 1024;
 
 /// Selects which strings are compressed at the moment when they are written, rather than later by the background compressor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum AtOnce {
     /// No string is compressed when it is written.
     Nothing,
@@ -36,7 +35,6 @@ pub enum AtOnce {
 
 /// Statistics about compression. Most were counted by the compressor's last walk over all keys.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct CompressionCounts {
     /// The number of compressed strings.
     pub strings: u64,
@@ -220,26 +218,22 @@ impl Compression {
 
 impl Keyspace {
     /// Sets which strings are compressed at the moment when they are written.
-    #[doc(hidden)]
     pub fn compress_at_once(&self, at_once: AtOnce) {
         self.compression.at_once.store(at_once as u8, Relaxed);
     }
 
     /// Sets whether collections and JSON documents are compressed like strings.
-    #[doc(hidden)]
     pub fn compress_collections(&self, compresses: bool) {
         self.compression.has_collections.store(compresses, Relaxed);
     }
 
     /// Lets the chunks of lists be compressed, except for `depth` at each end, unless that is zero. With `alone`, strings are not compressed.
-    #[doc(hidden)]
     pub fn compress_lists(&self, depth: u32, alone: bool) {
         self.compression.list_depth.store(depth, Relaxed);
         self.compression.spares_strings.store(alone, Relaxed);
     }
 
     /// Lets writers store at most `bytes` of compressed values plain from now on. Unless it `renews` their allowance, it only lowers it.
-    #[doc(hidden)]
     pub fn allow_expansion(&self, bytes: u64, renews: bool) {
         let (allowance, bytes) = (
             &self.compression.allowance,
@@ -254,7 +248,6 @@ impl Keyspace {
     }
 
     /// With [`AtOnce::Loaded`], leaves values plain until the pool has `bytes` in use.
-    #[doc(hidden)]
     pub fn compress_loaded_above(&self, bytes: u64) {
         self.compression.loaded_above.store(bytes, Relaxed);
     }
@@ -266,7 +259,6 @@ impl Keyspace {
     }
 
     /// Returns the statistics about compression.
-    #[doc(hidden)]
     pub fn compression_counts(&self) -> CompressionCounts {
         let dictionaries = self.dictionaries(&self.reader(&self.pin())).len() as u64;
         CompressionCounts {

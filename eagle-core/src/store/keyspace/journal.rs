@@ -57,7 +57,6 @@ type Redefined = (u8, Vec<u8>);
 
 /// A note with its place in the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct JournalEntry {
     /// The position before the note.
     pub position: u64,

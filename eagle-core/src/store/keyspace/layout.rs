@@ -18,7 +18,6 @@ impl Keyspace {
     }
 
     /// Whether the pool has the layout version for compressed values.
-    #[doc(hidden)]
     pub fn may_have_compressed(&self) -> bool {
         self.pool().load_u64(self.pool().root(), Ordering::Acquire) >= root::VERSION_COMPRESSED
     }

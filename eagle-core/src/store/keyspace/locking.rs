@@ -13,20 +13,17 @@ use crate::sync::Guard;
 impl Worker {
     /// Allows eviction and expiry (the *duties*) on this worker to claim the slots that they have to wait for. Later requests for a claimed
     /// slot must then wait. Call this only on a thread that serves no clients.
-    #[doc(hidden)]
     pub fn begin_duties(&mut self) {
         self.duty = Some(Box::default());
     }
 
     /// Returns true if this worker still has claims on slots. Requests may be waiting for those slots, so the caller should continue
     /// eviction and expiry without a pause. If the claims have been held for too long, releases them and returns false.
-    #[doc(hidden)]
     pub fn keeps_turn(&mut self) -> bool {
         self.duty.as_mut().is_some_and(|duty| duty.goes_on())
     }
 
     /// Ends the work of eviction and expiry, and releases their claims on slots.
-    #[doc(hidden)]
     pub fn end_duties(&mut self) {
         self.duty = None;
     }
@@ -74,7 +71,6 @@ impl Keyspace {
 
     /// Like [`Keyspace::try_lock`], for a background job that retries soon. The job keeps its place in the queue, so later requests cannot
     /// starve it.
-    #[doc(hidden)]
     pub fn try_lock_in_turn(
         &self,
         turn: &mut Turn,
@@ -86,7 +82,6 @@ impl Keyspace {
 
     /// Locks a slot for eviction or expiry; `None` if that takes too long. `wait_max` applies unless the worker has
     /// [begun duties](Worker::begin_duties).
-    #[doc(hidden)]
     pub fn try_lock_for_duty(
         &self,
         worker: &mut Worker,
@@ -113,14 +108,12 @@ impl Keyspace {
     }
 
     /// Returns true if any request or background job is waiting in the queue for slot locks.
-    #[doc(hidden)]
     #[inline]
     pub fn has_lock_queue(&self) -> bool {
         !self.slots.queue.is_empty()
     }
 
     /// Returns true if any waiting request has claimed slots, so that later requests for those slots [must yield](Keyspace::must_yield).
-    #[doc(hidden)]
     #[inline]
     pub fn has_claims(&self) -> bool {
         self.slots.queue.has_claims()
@@ -128,7 +121,6 @@ impl Keyspace {
 
     /// Returns true if this request must wait, because an earlier request has claimed one of the slots in `access`. The request must hold
     /// no locks while it waits.
-    #[doc(hidden)]
     #[inline]
     pub fn must_yield(&self, turn: &Turn, access: Access<'_>) -> bool {
         self.has_claims() && self.slots.must_yield(turn, access)
@@ -136,7 +128,6 @@ impl Keyspace {
 
     /// Records that a request has failed to lock its slots. Either it gave way to an earlier request's claim, or it has waited for the
     /// duration `waited` without getting the locks.
-    #[doc(hidden)]
     pub fn miss_turn(&self, turn: &mut Turn, access: Access<'_>, waited: Duration) {
         self.slots.miss(turn, access, waited);
     }

@@ -222,7 +222,6 @@ impl Keyspace {
     }
 
     /// Makes room for `count` workers now, before the pool is full. Returns the number for which there is room.
-    #[doc(hidden)]
     pub fn reserve_workers(&self, count: usize) -> usize {
         // One lane is the maker's.
         self.pool.reserve_lanes(count + 1) - 1

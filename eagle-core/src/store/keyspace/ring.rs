@@ -61,7 +61,6 @@ impl Keyspace {
     }
 
     /// A reader that is lapped like an ordinary one, but not by large records while it is less than `bytes_max` behind.
-    #[doc(hidden)]
     pub fn ring_polling_reader(&self, from: u64, bytes_max: u64) -> Option<RingReader> {
         self.pool().ring_polling_reader(from, bytes_max)
     }

@@ -14,7 +14,6 @@ impl Keyspace {
     }
 
     /// The bytes that count towards eviction: [`Keyspace::used_bytes`] minus [`Keyspace::uncounted_bytes`].
-    #[doc(hidden)]
     #[inline]
     pub fn counted_bytes(&self) -> u64 {
         self.used_bytes().saturating_sub(self.uncounted_bytes())
@@ -23,14 +22,12 @@ impl Keyspace {
     /// The used bytes that do not count towards eviction. They are a part of the replication backlog ([`Keyspace::uncounted_ring_bytes`]),
     /// and the root arrays of all databases except one. Eviction cannot free a root array. So if the arrays counted, those of many
     /// databases could fill a small cache permanently.
-    #[doc(hidden)]
     #[inline]
     pub fn uncounted_bytes(&self) -> u64 {
         self.uncounted_ring_bytes() + self.further_array_bytes.load(Relaxed)
     }
 
     /// The part of the log ring that is overhead of the process, and displaces no key: all of a ring of the default size.
-    #[doc(hidden)]
     #[inline]
     pub fn uncounted_ring_bytes(&self) -> u64 {
         self.pool.ring_block_bytes().min(20 << 20)
@@ -48,7 +45,6 @@ impl Keyspace {
     }
 
     /// Returns how much room is left below the [soft limit](Keyspace::set_soft_ceiling) for the pool's size.
-    #[doc(hidden)]
     #[inline]
     pub fn soft_headroom(&self) -> Headroom {
         self.pool.soft_headroom()
@@ -57,7 +53,6 @@ impl Keyspace {
     /// Sets a soft limit for the total size of the pool's pages; 0 removes the limit. Near the limit, the pool fills all gaps in its pages
     /// and keeps few free pages, but no write fails. If the pool is already larger than `bytes`, its current size becomes the limit. So
     /// call this function again as the pool shrinks.
-    #[doc(hidden)]
     pub fn set_soft_ceiling(&self, bytes: u64) {
         self.pool.set_soft_ceiling(bytes);
     }

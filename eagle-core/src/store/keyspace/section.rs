@@ -105,7 +105,6 @@ impl Section<'_> {
     /// Makes a section for reading exclusive, and lets no writer in between; `None` if other readers stay for longer than `wait_max`.
     ///
     /// Other sections may be amid their reads, and wait for an upgrade too. So this one may only delete expired keys and fields.
-    #[doc(hidden)]
     pub fn upgrade(mut self: Box<Self>, wait_max: Duration) -> Option<Box<Self>> {
         (self.may_write, self.is_upgraded) = (true, true);
         let is_locked = self.locks.get_mut().upgrade(Instant::now() + wait_max);
@@ -113,7 +112,6 @@ impl Section<'_> {
     }
 
     /// Whether the section has begun as one for reading. No write command may run in it.
-    #[doc(hidden)]
     #[inline]
     pub fn is_for_reads(&self) -> bool {
         !self.may_write || self.is_upgraded

@@ -16,7 +16,6 @@ const ATTEMPT_MAX: Duration = Duration::from_secs(1);
 
 /// The place of a request or background job in the queue for slot locks. Keep it between the attempts to lock. Drop it after the last
 /// attempt, because it can make later requests wait.
-#[doc(hidden)]
 #[derive(Default)]
 pub struct Turn(Option<Box<Waiter>>);
 

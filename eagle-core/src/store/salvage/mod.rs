@@ -30,7 +30,6 @@ pub struct Salvage {
 
 /// Keys that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Lost {
     /// The value of this key.
     Key(Vec<u8>),

@@ -13,7 +13,6 @@ use crate::store::types::zset::sorted::Member;
 
 /// The elements that could be read from a damaged collection. There is at least one.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Remains<'a> {
     Hash(Vec<HashField<'a>>),
     Set(Vec<&'a [u8]>),

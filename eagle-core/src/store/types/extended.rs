@@ -93,14 +93,14 @@ impl Change<'_, '_> {
         let Type { name, .. } = super::find(id).expect("the type is in the table");
         self.keyspace
             .note_subtype(self.writer.guard, subtype(id), name)?;
-        let mut value = SmallVec::<u8, 512>::from_slice_copy(&[subtype(id)]);
+        let mut value = SmallVec::<u8, 512>::from([subtype(id)]);
         let encoding = match body {
             Body::Packed(bytes) => {
-                value.extend_from_slice(bytes);
+                value.extend_from_slice_copy(bytes);
                 Encoding::EXTENDED_PACKED
             }
             Body::Apart(header) => {
-                value.extend_from_slice(&header.to_le_bytes());
+                value.extend_from_slice_copy(&header.to_le_bytes());
                 Encoding::EXTENDED_APART
             }
         };

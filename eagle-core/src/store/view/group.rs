@@ -7,7 +7,6 @@ impl View<'_> {
     /// Lets a write to `slot` join the view's transaction, and locks that slot. Waits for no slot, so the slots may come in any order.
     ///
     /// Returns false if the view must commit first: its changes have left notices for the caller, or either slot has other writers.
-    #[doc(hidden)]
     #[inline]
     pub fn try_join(&mut self, slot: u16) -> bool {
         if self.notes.rare().is_some() || self.has_met() {
@@ -33,7 +32,6 @@ impl View<'_> {
     }
 
     /// The bytes that the view has allocated. [`Keyspace::used_bytes`](crate::store::Keyspace::used_bytes) counts them after the commit.
-    #[doc(hidden)]
     #[inline]
     pub fn uncommitted_bytes(&self) -> u64 {
         self.state

@@ -38,7 +38,6 @@ impl<'a> View<'a> {
     }
 
     /// Like [`View::know`] for a key that lives shorter than the view. Before its bytes change, pass `None` or another key.
-    #[doc(hidden)]
     #[inline]
     pub fn know_briefly(&mut self, key: Option<HashedKey<'_>>) {
         self.known = key.map(|key| key.address());
@@ -47,7 +46,6 @@ impl<'a> View<'a> {
 
     /// Runs `work`, and lets the view of `owner` [remember](View::know_briefly) the slot and the hash of `key` during that call. The view
     /// forgets the key afterwards, even if `work` panics.
-    #[doc(hidden)]
     #[inline]
     pub fn knowing<O, T>(
         owner: &mut O,

@@ -427,14 +427,12 @@ impl<'a> View<'a> {
 
     /// Turns compression on or off for the values that this view writes. A value is stored compressed only if that makes it smaller. The
     /// view never trains a dictionary.
-    #[doc(hidden)]
     #[inline]
     pub fn compress_strings(&mut self, compresses: bool) {
         self.compresses = compresses;
     }
 
     /// The total size in bytes of the compressed values that this transaction has decompressed in order to change them.
-    #[doc(hidden)]
     #[inline]
     pub fn expanded_bytes(&self) -> u64 {
         self.state.as_ref().map_or(0, |state| state.expanded_bytes)

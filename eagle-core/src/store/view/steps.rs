@@ -10,7 +10,6 @@ use crate::sync::scratch;
 type FreeOwn = fn(&mut Change<'_, '_>, usize) -> Result<bool, StoreError>;
 
 /// The commands that one transaction or script has run in a view. The default begins with the view.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct Steps {
     tx: Option<pmem::Steps>,
@@ -20,7 +19,6 @@ pub struct Steps {
 
 impl View<'_> {
     /// Begins a series of commands. The series ends with a rollback to this point or to an earlier one, and with the commit.
-    #[doc(hidden)]
     #[inline]
     pub fn begin_steps(&mut self) -> Steps {
         if self.is_unchanged() {
@@ -63,7 +61,6 @@ impl View<'_> {
 
     /// For a command that reads any number of keys: calls `read`, and reuses the memory of the collections that it has decompressed. If
     /// there are any, the result first passes through `copy`. No other reference that `read` has got may be used afterwards.
-    #[doc(hidden)]
     #[inline]
     pub fn read_briefly<T>(&self, read: impl FnOnce() -> T, copy: impl FnOnce(T) -> T) -> T {
         let (mark, found) = (scratch::mark(), read());
@@ -76,7 +73,6 @@ impl View<'_> {
     }
 
     /// The bytes of the pool that the view has taken so far, for blocks and for its undo log.
-    #[doc(hidden)]
     #[inline]
     pub fn taken_bytes(&self) -> u64 {
         let tx = self.state.as_ref().map(|state| &state.tx);

@@ -6,12 +6,12 @@
 
 use super::catalogue::Catalogue;
 use super::selector::Selector;
-use eagle_base::config::{Dialect, Manners};
+use eagle_base::config::{Dialect, Differences};
 
 impl Selector {
     /// The command rules as a dialect shows them.
-    pub fn command_rules_in(&self, catalogue: &Catalogue, manners: &Manners) -> Vec<u8> {
-        if !manners.shows_rules_as_given {
+    pub fn command_rules_in(&self, catalogue: &Catalogue, dialect: &Differences) -> Vec<u8> {
+        if !dialect.shows_rules_as_given {
             return self.command_rules(catalogue);
         }
         let mut rules: Vec<&[u8]> = vec![if self.has_future_commands() {
@@ -64,11 +64,11 @@ impl Selector {
 
     /// All rules of the selector.
     pub fn rules(&self, catalogue: &Catalogue) -> Vec<u8> {
-        self.rules_in(catalogue, Dialect::Redis70.manners())
+        self.rules_in(catalogue, Dialect::Redis70.differences())
     }
 
     /// All rules as a dialect shows them.
-    pub(super) fn rules_in(&self, catalogue: &Catalogue, manners: &Manners) -> Vec<u8> {
+    pub(super) fn rules_in(&self, catalogue: &Catalogue, dialect: &Differences) -> Vec<u8> {
         let mut rules = self.key_rules();
         if !rules.is_empty() {
             rules.push(b' ');
@@ -87,7 +87,7 @@ impl Selector {
             rules.extend(if rule.is_empty() { "resetdbs" } else { &rule }.bytes());
             rules.push(b' ');
         }
-        rules.extend(self.command_rules_in(catalogue, manners));
+        rules.extend(self.command_rules_in(catalogue, dialect));
         rules
     }
 }

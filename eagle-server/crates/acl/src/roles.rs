@@ -117,29 +117,25 @@ pub fn roles_of(user: &User) -> &[Box<[u8]>] {
     &user.roles
 }
 
-#[doc(hidden)]
 impl Acl {
     /// The permissions of a role.
-    #[doc(hidden)]
     pub fn role(&self, name: &[u8]) -> Option<Arc<User>> {
         self.roles.read().get(name).cloned()
     }
 
     /// The names of all roles, sorted.
-    #[doc(hidden)]
     pub fn role_names(&self) -> Vec<Box<[u8]>> {
         self.roles.read().keys().cloned().collect()
     }
 
     /// A line for each role that recreates it, without the word `role`.
-    #[doc(hidden)]
     pub fn role_lines(&self) -> Vec<Vec<u8>> {
         let roles = self.roles.read();
         let lines = roles.iter().map(|(name, role)| {
             [
                 name,
                 &b" "[..],
-                &role.permissions_in(self.catalogue(), self.manners),
+                &role.permissions_in(self.catalogue(), self.dialect),
             ]
             .concat()
         });
@@ -147,7 +143,6 @@ impl Acl {
     }
 
     /// The first of these roles that a user holds.
-    #[doc(hidden)]
     pub fn first_held_role(&self, names: &[&[u8]]) -> Option<Box<[u8]>> {
         let names = BTreeSet::from_iter(names.iter().copied());
         self.all().iter().find_map(|identity| {
@@ -159,7 +154,7 @@ impl Acl {
 
     /// The rules of a role as [`Acl::restore`] takes them. They begin with a word that releases without roles refuse.
     pub(super) fn entry_of_role(&self, role: &User) -> Vec<u8> {
-        [ROLE, &role.permissions_in(self.catalogue(), self.manners)].concat()
+        [ROLE, &role.permissions_in(self.catalogue(), self.dialect)].concat()
     }
 
     /// What `rules` make of the role `name`, or of a new one if `is_reset`.
@@ -181,7 +176,6 @@ impl Acl {
     }
 
     /// Changes or creates a role, applying all `rules` or none. Calls `changed` as [`Acl::set`] does, for each of its holders.
-    #[doc(hidden)]
     pub fn set_role(
         &self,
         name: &[u8],
@@ -196,7 +190,6 @@ impl Acl {
     }
 
     /// Deletes roles, and returns how many existed. If a user holds one of them, it deletes none, and returns that one.
-    #[doc(hidden)]
     pub fn delete_roles(&self, names: &[&[u8]]) -> Result<usize, Box<[u8]>> {
         let users = self.change();
         let asked = BTreeSet::from_iter(names.iter().copied());

@@ -4,7 +4,7 @@ use super::catalogue::Catalogue;
 use super::password::PasswordHash;
 use super::rule_error::RuleError;
 use super::selector::{AccessRequest, Denial, Selector};
-use eagle_base::config::{Dialect, Manners};
+use eagle_base::config::{Dialect, Differences};
 use eagle_base::ordered::Ordered;
 use eagle_core::text::split_args::split_args;
 use std::collections::BTreeSet;
@@ -259,18 +259,18 @@ impl User {
 
     /// The names of the flags, in the same order as in Redis.
     pub fn flags(&self) -> Vec<&'static str> {
-        self.flags_in(Dialect::Redis70.manners())
+        self.flags_in(Dialect::Redis70.differences())
     }
 
     /// The flags that a dialect shows.
-    pub fn flags_in(&self, manners: &Manners) -> Vec<&'static str> {
+    pub fn flags_in(&self, dialect: &Differences) -> Vec<&'static str> {
         let mut flags = vec![if self.enabled { "on" } else { "off" }];
         if self.nopass {
             flags.push("nopass");
         }
         match self.sanitize {
-            _ if !manners.shows_sanitize_flags => {}
-            Sanitize::Unsaid if !manners.users_start_sanitizing => {}
+            _ if !dialect.shows_sanitize_flags => {}
+            Sanitize::Unsaid if !dialect.users_start_sanitizing => {}
             Sanitize::Skip => flags.push("skip-sanitize-payload"),
             Sanitize::Unsaid | Sanitize::Always => flags.push("sanitize-payload"),
         }
@@ -284,13 +284,13 @@ impl User {
 
     /// Rules that recreate this user, in one line.
     pub fn rules(&self, catalogue: &Catalogue) -> Vec<u8> {
-        self.rules_in(catalogue, Dialect::Redis70.manners())
+        self.rules_in(catalogue, Dialect::Redis70.differences())
     }
 
     /// Like `rules`, as a dialect shows them.
-    pub(super) fn rules_in(&self, catalogue: &Catalogue, manners: &Manners) -> Vec<u8> {
+    pub(super) fn rules_in(&self, catalogue: &Catalogue, dialect: &Differences) -> Vec<u8> {
         let mut words: Vec<Vec<u8>> = self
-            .flags_in(manners)
+            .flags_in(dialect)
             .iter()
             .map(|flag| flag.as_bytes().to_vec())
             .collect();
@@ -302,17 +302,17 @@ impl User {
         if !self.roles.is_empty() {
             words.push([ROLES, &self.roles.join(&b',')].concat());
         }
-        words.push(self.permissions_in(catalogue, manners));
+        words.push(self.permissions_in(catalogue, dialect));
         words.join(&b' ')
     }
 
     /// The rules of the own selectors.
-    pub(super) fn permissions_in(&self, catalogue: &Catalogue, manners: &Manners) -> Vec<u8> {
-        let mut words = vec![self.root.rules_in(catalogue, manners)];
+    pub(super) fn permissions_in(&self, catalogue: &Catalogue, dialect: &Differences) -> Vec<u8> {
+        let mut words = vec![self.root.rules_in(catalogue, dialect)];
         let selectors = self.selectors.iter();
         words.extend(
             selectors
-                .map(|selector| [b"(", &*selector.rules_in(catalogue, manners), b")"].concat()),
+                .map(|selector| [b"(", &*selector.rules_in(catalogue, dialect), b")"].concat()),
         );
         words.join(&b' ')
     }

@@ -9,7 +9,7 @@ use super::rule_error::RuleError;
 use super::selector::has_spaces;
 use super::user::{Setting, User};
 use eagle_base::config::texts::ROLE;
-use eagle_base::config::{Dialect, Manners};
+use eagle_base::config::{Dialect, Differences};
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ const DEFAULT: &[u8] = b"default";
 pub struct Acl {
     catalogue: &'static Catalogue,
     /// How rules are shown and saved.
-    pub(super) manners: &'static Manners,
+    pub(super) dialect: &'static Differences,
     /// Sorted by name, by bytes.
     users: RwLock<BTreeMap<Box<[u8]>, Arc<Identity>>>,
     /// Changed only while the users are locked for a change.
@@ -41,7 +41,7 @@ impl Acl {
         let default = Arc::new(Identity::new(DEFAULT, User::all_powerful(catalogue)));
         Acl {
             catalogue,
-            manners: Dialect::Redis70.manners(),
+            dialect: Dialect::Redis70.differences(),
             users: RwLock::new(BTreeMap::from([(DEFAULT.into(), default.clone())])),
             roles: RwLock::default(),
             default,
@@ -51,9 +51,9 @@ impl Acl {
         }
     }
 
-    /// Shows and saves rules as the dialect of `manners` does.
-    pub fn showing(self, manners: &'static Manners) -> Acl {
-        Acl { manners, ..self }
+    /// Shows and saves rules as the dialect of `dialect` does.
+    pub fn showing(self, dialect: &'static Differences) -> Acl {
+        Acl { dialect, ..self }
     }
 
     /// The user for requests from this node's primary. It may do everything, and nobody can log in as it.
@@ -89,7 +89,7 @@ impl Acl {
     /// A line for each user that recreates it, without the word `user`.
     pub fn lines(&self) -> Vec<Vec<u8>> {
         let line = |identity: &Arc<Identity>| {
-            let rules = identity.user().rules_in(self.catalogue, self.manners);
+            let rules = identity.user().rules_in(self.catalogue, self.dialect);
             [identity.name(), b" ", &rules].concat()
         };
         self.users.read().values().map(line).collect()
@@ -101,7 +101,7 @@ impl Acl {
             return self.role(name).map(|role| self.entry_of_role(&role));
         }
         let identity = self.find(name)?;
-        Some(identity.user().rules_in(self.catalogue, self.manners))
+        Some(identity.user().rules_in(self.catalogue, self.dialect))
     }
 
     /// Changes or creates the user `name`, applying all `rules` or none. Then calls `changed` with the user, the old
@@ -151,7 +151,6 @@ impl Acl {
     }
 
     /// What [`Acl::rules_of`] would return after `rules` were applied to a user or to `role NAME`. Changes nothing.
-    #[doc(hidden)]
     pub fn preview(
         &self,
         name: &[u8],
@@ -162,12 +161,11 @@ impl Acl {
             return Ok(self.entry_of_role(&self.draft_role(name, rules, all_channels, false)?));
         }
         let user = self.draft_by_command(self.find(name).as_ref(), rules, all_channels)?;
-        Ok(user.rules_in(self.catalogue, self.manners))
+        Ok(user.rules_in(self.catalogue, self.dialect))
     }
 
     /// Replaces a user or `role NAME` by rules from [`Acl::rules_of`], or deletes it. A user's roles need not exist yet. Calls `changed` as
     /// [`Acl::set`] does, for each user that is concerned. Returns the user that was deleted.
-    #[doc(hidden)]
     pub fn restore(
         &self,
         name: &[u8],
@@ -352,7 +350,6 @@ impl Acl {
     }
 
     /// A number that grows with each change of a user. Read it before the users.
-    #[doc(hidden)]
     pub fn version(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
     }

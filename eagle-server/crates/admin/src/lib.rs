@@ -71,6 +71,9 @@ pub fn run(args: &[OsString], classify: Classify) -> ExitCode {
 fn interruptibly(command: impl FnOnce() -> Result<(), Failure>) -> ExitCode {
     match waiting::watch_signals().and_then(|()| command()) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => failure.report(),
+        Err(failure) => {
+            failure.report();
+            failure.exit_code()
+        }
     }
 }

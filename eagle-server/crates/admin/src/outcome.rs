@@ -65,9 +65,13 @@ impl Failure {
         self
     }
 
-    /// Prints the failure, and returns the exit code for it.
-    pub fn report(&self) -> ExitCode {
+    /// Prints the failure.
+    pub fn report(&self) {
         let _ = writeln!(io::stderr(), "eagledb: {}", self.text);
+    }
+
+    /// The exit code of a command that ends with this failure.
+    pub fn exit_code(&self) -> ExitCode {
         ExitCode::from(match self.cause {
             Cause::Error | Cause::Down => 1,
             Cause::Declined => 3,

@@ -263,7 +263,6 @@ fn report(pool: &Salvage, salvaged: &Salvaged, snapshot: &Path) -> Vec<u8> {
                 slots += 1;
                 text.extend(format!("slot {slot}, any keys").bytes());
             }
-            _ => text.extend(b"some keys"),
         }
         text.push(b'\n');
     }

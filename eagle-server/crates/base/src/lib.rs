@@ -13,7 +13,6 @@ pub mod position;
 pub mod process;
 pub mod progress;
 pub mod propagation;
-mod released;
 pub mod shared;
 pub mod ticks;
 pub mod whole_file;

@@ -30,8 +30,7 @@ impl Level {
 
 macro_rules! reasons {
     ($($variant:ident $name:literal $summary:literal,)+) => {
-        /// The possible problems. Causes are listed before their effects. The list may grow: the released one is a
-        /// [view](crate::released_health) of it.
+        /// The possible problems. Causes are listed before their effects.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
         pub enum Reason {
             $(#[doc = $summary] $variant,)+
@@ -93,7 +92,7 @@ reasons! {
     FailoverBlocked "failover_blocked" "no replica would be elected",
     FailoverHarmful "failover_harmful" "a failover would do harm",
     ForwardingDenied "forwarding_denied" "commands of namespaces cannot be forwarded",
-    NodesDiffer "nodes_differ" "nodes have different passwords or settings",
+    NodesDiffer "nodes_differ" "nodes have different passwords, settings or versions",
     ForeignNodes "foreign_nodes" "nodes of Redis or Valkey are admitted",
     ArchiveDamaged "archive_damaged" "the archive has lost objects",
     ArchiveSnapshotFailed "archive_snapshot_failed" "a snapshot for the archive failed",

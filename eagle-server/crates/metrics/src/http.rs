@@ -7,7 +7,6 @@ use super::bounded::BoundedListener;
 use super::export::CONTENT_TYPE;
 use super::health::Judgement;
 use super::page::Content;
-use super::released_health::ReleasedJudgement;
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{StatusCode, header};
@@ -30,7 +29,7 @@ pub struct Pages {
     /// The text of `/nodes`: CLUSTER NODES; empty without a cluster.
     pub nodes: Box<dyn Fn() -> String + Send + Sync>,
     /// The server's current problems, for `/readyz`.
-    pub health: Box<dyn Fn() -> ReleasedJudgement + Send + Sync>,
+    pub health: Box<dyn Fn() -> Judgement + Send + Sync>,
     /// The data of the status page.
     pub content: Arc<dyn Content>,
 }
@@ -42,27 +41,30 @@ pub struct Monitoring {
 }
 
 impl Monitoring {
-    /// Listens on `address` (a name or an IP address) and `port`, and starts to serve.
-    pub fn start(address: &str, port: u16, pages: Pages) -> io::Result<Monitoring> {
-        Monitoring::start_with_tls(address, port, pages, Arc::default())
-    }
-
-    /// Like `start`, but over TLS if `metrics-tls` says so.
-    pub fn start_with_tls(
+    /// Listens on `address` (a name or an IP address) and `port`, and starts to serve. It uses TLS if `metrics-tls` says so.
+    pub fn start(
         address: &str,
         port: u16,
         pages: Pages,
         tls: Arc<LiveTls>,
     ) -> io::Result<Monitoring> {
-        let pages = Arc::new(pages);
-        let judged = pages.clone();
-        start_judging(
-            address,
-            port,
-            pages,
-            Arc::new(move || (judged.health)().full()),
-            tls,
-        )
+        let addresses: Vec<_> = (address, port).to_socket_addrs()?.collect();
+        let listener = TcpListener::bind(&*addresses)?;
+        listener.set_nonblocking(true)?;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        let stop = CancellationToken::new();
+        let stopped = stop.clone();
+        let thread = std::thread::Builder::new()
+            .name("metrics".into())
+            .spawn(move || {
+                let served = runtime.block_on(serve(listener, tls, router(pages), stopped));
+                if let Err(error) = served {
+                    tracing::warn!("The metrics pages are no longer served: {error}");
+                }
+            })?;
+        Ok(Monitoring { stop, thread })
     }
 
     /// Stops serving. Requests in progress are aborted.
@@ -70,36 +72,6 @@ impl Monitoring {
         self.stop.cancel();
         let _ = self.thread.join();
     }
-}
-
-/// Finds the server's current problems.
-pub type Judge = Arc<dyn Fn() -> Judgement + Send + Sync>;
-
-/// Like [`Monitoring::start_with_tls`], but `/readyz` asks `judge`, which can name all reasons.
-pub fn start_judging(
-    address: &str,
-    port: u16,
-    pages: Arc<Pages>,
-    judge: Judge,
-    tls: Arc<LiveTls>,
-) -> io::Result<Monitoring> {
-    let addresses: Vec<_> = (address, port).to_socket_addrs()?.collect();
-    let listener = TcpListener::bind(&*addresses)?;
-    listener.set_nonblocking(true)?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    let stop = CancellationToken::new();
-    let stopped = stop.clone();
-    let thread = std::thread::Builder::new()
-        .name("metrics".into())
-        .spawn(move || {
-            let served = runtime.block_on(serve(listener, tls, router(pages, judge), stopped));
-            if let Err(error) = served {
-                tracing::warn!("The metrics pages are no longer served: {error}");
-            }
-        })?;
-    Ok(Monitoring { stop, thread })
 }
 
 async fn serve(
@@ -116,14 +88,14 @@ async fn serve(
     }
 }
 
-fn router(pages: Arc<Pages>, judge: Judge) -> Router {
+fn router(pages: Pages) -> Router {
     super::page::routes()
         .route("/metrics", get(metrics))
         .route("/nodes", get(nodes))
         .route("/healthz", get(async || "alive\n"))
-        .route("/readyz", get(readyz).with_state(judge))
+        .route("/readyz", get(readyz))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
-        .with_state(pages)
+        .with_state(Arc::new(pages))
 }
 
 async fn nodes(State(pages): State<Arc<Pages>>) -> String {
@@ -135,8 +107,8 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> impl IntoResponse {
 }
 
 /// Replies with a line for each finding, and a last line that says whether the server is ready.
-async fn readyz(State(judge): State<Judge>) -> impl IntoResponse {
-    let judgement = judge();
+async fn readyz(State(pages): State<Arc<Pages>>) -> impl IntoResponse {
+    let judgement = (pages.health)();
     let lines = judgement.findings.iter().map(|found| {
         let (level, summary) = (found.level.name(), found.reason.summary());
         format!("{level}: {summary}. {}\n", found.detail)
@@ -199,12 +171,12 @@ mod tests {
             health: Box::new(move || {
                 let starting = Finding::warning(Reason::Starting, "");
                 let findings = vec![starting.sending_away(!is_ready.load(Ordering::Relaxed))];
-                Judgement { findings }.released()
+                Judgement { findings }
             }),
         };
         let claim = Port::claim();
         let port = claim.number();
-        let monitoring = Monitoring::start("127.0.0.1", port, pages).unwrap();
+        let monitoring = Monitoring::start("127.0.0.1", port, pages, Arc::default()).unwrap();
 
         assert!(page(port, "/healthz").starts_with("HTTP/1.1 200"));
         let unready = page(port, "/readyz");

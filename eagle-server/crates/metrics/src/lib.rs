@@ -17,12 +17,10 @@ pub mod losses;
 pub mod page;
 pub mod process;
 mod rates;
-pub mod released_health;
 pub mod resident;
 mod slots;
 mod slowlog;
 mod stats;
-#[doc(hidden)]
 pub mod successor;
 pub mod tap;
 pub mod timeline;

@@ -43,7 +43,6 @@ impl Slowlog {
     }
 
     /// Like [`Slowlog::push`], with arguments that [`clip`] has shortened.
-    #[doc(hidden)]
     pub fn push_clipped(
         &self,
         addr: &str,

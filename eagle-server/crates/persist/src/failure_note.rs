@@ -48,7 +48,6 @@ impl FailureNote {
     }
 
     /// Returns the note that records a failed disk write for the pool file `pool`, if there is such a note.
-    #[doc(hidden)]
     pub fn find(pool: &Path) -> Option<FailureNote> {
         let path = path_of(pool, Summary::read(pool).ok()??.id);
         // Any user may create files in `/dev/shm`, so accept only a note of the server's own user.

@@ -72,7 +72,6 @@ fn known_kind(payload: &[u8]) -> Result<(u8, Cursor<'_>), DumpError> {
 }
 
 /// Like [`read_unchecked`], but also decodes the values of registered module types, and the producers of streams.
-#[doc(hidden)]
 pub fn read_any_unchecked(payload: &[u8]) -> Result<AnyValue<'_>, DumpError> {
     match module_value_in(payload) {
         Some((_, value)) => ModuleValue::read(&mut Cursor::new(&value[1..]))
@@ -86,7 +85,6 @@ pub fn read_any_unchecked(payload: &[u8]) -> Result<AnyValue<'_>, DumpError> {
 }
 
 /// If the value in a payload is of a registered module type: that type, and the payload from the type byte on.
-#[doc(hidden)]
 pub fn module_value_in(payload: &[u8]) -> Option<(&'static ModuleType, &[u8])> {
     let mut cursor = Cursor::new(payload);
     if read_type_byte(&mut cursor) != Ok(module::VALUE) {

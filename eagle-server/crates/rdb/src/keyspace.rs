@@ -119,7 +119,6 @@ pub fn write_value_for(
 
 /// Appends the RDB type byte and value of a damaged collection, using only `remains`, the elements that are still readable. Appends nothing
 /// if the type of the collection is unknown.
-#[doc(hidden)]
 pub fn write_remains(
     out: &mut Vec<u8>,
     view: &View<'_>,
@@ -146,7 +145,6 @@ pub fn write_remains(
             let (elements, limits) = (elements.iter(), NodeLimits::of(view.settings()));
             list::write(out, elements.map(Vec::as_slice), limits, compression);
         }
-        _ => {}
     }
 }
 

@@ -30,11 +30,8 @@ pub mod listpack;
 mod long_string;
 pub mod lzf;
 mod module;
-#[doc(hidden)]
 pub mod module_fields;
-#[doc(hidden)]
 pub mod module_type;
-#[doc(hidden)]
 pub mod module_value;
 mod older_stream;
 pub mod packed_string;

@@ -61,7 +61,6 @@ pub struct Key<'a> {
 }
 
 /// Like [`Record`], but a key may be of a registered module type.
-#[doc(hidden)]
 #[derive(Debug)]
 pub enum AnyRecord<'a> {
     Note(Cow<'a, [u8]>, Cow<'a, [u8]>),
@@ -71,7 +70,6 @@ pub enum AnyRecord<'a> {
 }
 
 /// Like [`Key`], but the value may be of a registered module type.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct AnyKey<'a> {
     pub db: u64,
@@ -219,7 +217,6 @@ impl<R: Read> Reader<R> {
     }
 
     /// Like [`Reader::next`], but also decodes the values of registered module types.
-    #[doc(hidden)]
     pub fn next_any<T>(
         &mut self,
         take: impl FnOnce(AnyRecord<'_>) -> T,

@@ -298,7 +298,7 @@ impl Engine {
     /// The error reply for the error on top of the stack, which the script did not catch.
     #[cold]
     fn failure(&self, stack: &mut Stack<'_>, name: &str) -> Failure {
-        let name = stack.state().manners.errors_name_script.then_some(name);
+        let name = stack.state().dialect.errors_name_script.then_some(name);
         if !stack.is_table(stack.top()) {
             let text = match stack.value(stack.top()) {
                 Value::String(text) => &text[..text.len().min(100)],

@@ -65,7 +65,7 @@ impl Engines {
 
     /// The script with this text, for EVAL. Adds it to the node's cache if necessary. The error is the reply's text.
     pub fn script(&self, shared: &Shared, body: &[u8]) -> Result<Script, ScriptError> {
-        self.script_of(shared, body, shared.manners.eval_scripts_max)
+        self.script_of(shared, body, shared.dialect.eval_scripts_max)
     }
 
     /// Like `script`, for SCRIPT LOAD: the script is never evicted, even if EVAL cached it first.
@@ -95,7 +95,7 @@ impl Engines {
         let compiled = match shared.sources.get(&sha) {
             Some(source) => eval.compile(sha, source, |known| known)?,
             None => {
-                shebang::check_engine(body, shared.manners)?;
+                shebang::check_engine(body, shared.dialect)?;
                 let cache = |new| shared.sources.add(sha, new, evictable_max);
                 eval.compile(sha, Arc::new(Source::new(body)?), cache)?
             }

@@ -40,7 +40,7 @@ mod state;
 mod tests;
 mod variables;
 
-use eagle_base::config::{Config, Differences, Manners};
+use eagle_base::config::{Config, Differences};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -57,9 +57,7 @@ pub use source::{Sha, Source, Sources, declared_flags, sha_text, sha1_hex};
 /// The scripting state shared by all threads of a node.
 pub struct Shared {
     /// The node's dialect, which never changes.
-    manners: &'static Manners,
-    /// See [`Differences::sizes_script_arrays_exactly`].
-    sizes_arrays_exactly: bool,
+    dialect: &'static Differences,
     pub sources: Sources,
     pub functions: Registry,
     pub common: CommonEngine,
@@ -74,16 +72,15 @@ pub struct Shared {
 
 impl Default for Shared {
     fn default() -> Shared {
-        Shared::new(Config::default().manners())
+        Shared::new(Config::default().dialect())
     }
 }
 
 impl Shared {
     /// No scripts and no libraries yet.
-    pub fn new(manners: &'static Manners) -> Shared {
+    pub fn new(dialect: &'static Differences) -> Shared {
         Shared {
-            manners,
-            sizes_arrays_exactly: false,
+            dialect,
             sources: Sources::default(),
             functions: Registry::default(),
             common: CommonEngine::default(),
@@ -92,15 +89,6 @@ impl Shared {
             memory: engine::Memory::default(),
             json_of_scripts: Arc::default(),
             json_of_functions: Arc::default(),
-        }
-    }
-
-    /// The same with all rows of a dialect.
-    #[doc(hidden)]
-    pub fn in_dialect(dialect: &'static Differences) -> Shared {
-        Shared {
-            sizes_arrays_exactly: dialect.sizes_script_arrays_exactly,
-            ..Shared::new(dialect)
         }
     }
 

@@ -72,7 +72,7 @@ impl<'r> Reading<'r> {
             (b'+', _) => wrapped(stack, Held::Ok, |stack| stack.push_string(line)),
             (b'*' | b'>', Some(len)) => {
                 let table = stack.push_array(len)?;
-                let mut must_grow = !stack.state().sizes_arrays_exactly;
+                let mut must_grow = !stack.state().dialect.sizes_script_arrays_exactly;
                 for position in 0..len as i32 {
                     if self.0.first() == Some(&b'_') && std::mem::take(&mut must_grow) {
                         shrink(stack, table, position)?;

@@ -118,7 +118,7 @@ impl Writing<'_> {
             return Ok(true);
         }
         if let Value::Number(number) = stack.push_field(table, Held::Double)? {
-            let form = stack.state().manners.double_form;
+            let form = stack.state().dialect.double_form;
             self.out.double_text(form.text(number).as_bytes());
             return Ok(true);
         }

@@ -1,7 +1,7 @@
 //! The first line of scripts and libraries: `#!lua name=mylib flags=no-writes,allow-stale`.
 
 use super::error::ScriptError;
-use eagle_base::config::Manners;
+use eagle_base::config::Differences;
 use eagle_core::text::plain::unmarked;
 use eagle_core::text::split_args::split_args;
 
@@ -89,7 +89,7 @@ pub(super) fn of_script(body: &[u8]) -> Result<(ScriptFlags, &[u8]), ScriptError
 const UNEXPECTED_ENGINE: &str = "ERR Unexpected engine in script shebang: ";
 
 /// Refuses a script whose first line names an engine that the dialect does not know.
-pub(super) fn check_engine(body: &[u8], manners: &Manners) -> Result<(), ScriptError> {
+pub(super) fn check_engine(body: &[u8], dialect: &Differences) -> Result<(), ScriptError> {
     let body = Some(unmarked(body)).filter(|body| body.starts_with(b"#!"));
     let parts = body
         .and_then(first_line)
@@ -97,7 +97,7 @@ pub(super) fn check_engine(body: &[u8], manners: &Manners) -> Result<(), ScriptE
     let Some(engine) = parts.as_ref().and_then(|parts| parts.first()) else {
         return Ok(());
     };
-    match manners.scripts_name_engines {
+    match dialect.scripts_name_engines {
         true if !engine.eq_ignore_ascii_case(b"#!lua") => {
             let parts: [&[u8]; 3] = [b"ERR Could not find scripting engine '", &engine[2..], b"'"];
             Err(ScriptError(parts.concat()))

@@ -5,7 +5,7 @@ use super::functions::Function;
 use super::host;
 use super::library::{OwnJson, Random};
 use super::stack::{Kept, Raised, Result, Stack};
-use eagle_base::config::Manners;
+use eagle_base::config::Differences;
 use std::cell::{Cell, RefCell};
 use std::collections::HashSet;
 use std::time::Instant;
@@ -15,8 +15,7 @@ const BUFFER_BYTES_KEPT: usize = 64 * 1024;
 
 /// The state of one interpreter outside of Lua.
 pub(super) struct InterpreterState {
-    pub(super) manners: &'static Manners,
-    pub(super) sizes_arrays_exactly: bool,
+    pub(super) dialect: &'static Differences,
     pub(super) random: Random,
     pub(super) json: OwnJson,
     loading: RefCell<Option<Loading>>,
@@ -39,8 +38,7 @@ pub(super) struct Registered {
 impl InterpreterState {
     pub(super) fn new(shared: &Shared, json: OwnJson) -> InterpreterState {
         InterpreterState {
-            manners: shared.manners,
-            sizes_arrays_exactly: shared.sizes_arrays_exactly,
+            dialect: shared.dialect,
             random: Random::new(),
             json,
             loading: RefCell::default(),

@@ -62,7 +62,7 @@ fn read(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         false => Some(args.integer_in(0..=i64::MAX, RANGE)? as u64),
     };
     let count = args.integer_in(0..=READ_BYTES_MAX, RANGE)? as u64;
-    if !cx.thread.with_added(|added| added.archive.archive_mode) {
+    if !cx.thread.with_config(|config| config.archive.archive_mode) {
         return Err(CommandError::new("ERR archive-mode is off"));
     }
     if !node.keeps_stream() {

@@ -49,7 +49,7 @@ const COMMAND: Command = row(
 fn all(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.out.array(table().top_level().count());
     for entry in table().top_level() {
-        write_info(cx.out, table(), entry, cx.config.manners());
+        write_info(cx.out, table(), entry, cx.config.dialect());
     }
     Ok(Flow::Done)
 }
@@ -94,7 +94,7 @@ fn info(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     cx.out.array(args.len());
     for name in args.rest() {
         match table().by_full_name(name) {
-            Some(entry) => write_info(cx.out, table(), entry, cx.config.manners()),
+            Some(entry) => write_info(cx.out, table(), entry, cx.config.dialect()),
             None => cx.out.null(),
         }
     }
@@ -258,7 +258,7 @@ fn keys_of(cx: &Context<'_>, request: &[&[u8]]) -> Result<KeyRefs, CommandError>
         ));
     }
     let is_geo = entry.command.family.has(Categories::GEO);
-    let keys = match is_geo && cx.config.manners().getkeys_names_last_destination {
+    let keys = match is_geo && cx.config.dialect().getkeys_names_last_destination {
         true => keys::find(entry, request),
         false => keys::find_declared(entry, request),
     };

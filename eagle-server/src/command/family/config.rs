@@ -64,9 +64,9 @@ const GET: Command = admin(
 );
 
 fn get(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
-    let found = matching(args.rest(), cx.config.manners());
+    let found = matching(args.rest(), cx.config.dialect());
     // This must include a CONFIG SET earlier in the same pipeline.
-    let settings = cx.node.config.settings();
+    let settings = cx.node.config.snapshot();
     cx.out.map(found.len());
     for (name, directive) in found {
         cx.out.bulk(name);

@@ -247,7 +247,7 @@ fn hello(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         cx.out.set_protocol(protocol);
         cx.session.info.set_protocol(protocol);
     }
-    let product = cx.node.dialect().product_in(&cx.config);
+    let product = cx.config.product();
     let has_zone = !cx.config.process.availability_zone.is_empty();
     cx.out.map(7 + usize::from(has_zone));
     cx.out.bulk("server");
@@ -284,7 +284,7 @@ fn hello(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 /// one is chosen.
 fn read_hello(cx: &mut Context<'_>, args: &mut Args<'_>) -> Result<Option<Protocol>, CommandError> {
     let protocol = args.peek().map(|_| read_protocol(args)).transpose()?;
-    let is_deferred = cx.config.manners().hello_is_all_or_nothing;
+    let is_deferred = cx.config.dialect().hello_is_all_or_nothing;
     let (mut login, mut name) = (None, None);
     while let Some(option) = args.peek() {
         if args.len() > 2 && args.accept("AUTH") {
@@ -322,7 +322,7 @@ pub(super) fn unknown_hello_option(option: &[u8]) -> CommandError {
 }
 
 pub(super) fn hello_needs_login(config: &eagle_base::config::Config) -> CommandError {
-    let form = match config.manners().hello_is_all_or_nothing {
+    let form = match config.dialect().hello_is_all_or_nothing {
         true => "HELLO <proto>",
         false => "HELLO",
     };

@@ -387,7 +387,7 @@ fn without_expired_messages(mut value: AnyValue<'_>) -> AnyValue<'_> {
 }
 
 fn deletes_lazily(config: &Config) -> bool {
-    config.manners().restore_deletes_lazily && config.memory.lazyfree_lazy_server_del
+    config.dialect().restore_deletes_lazily && config.memory.lazyfree_lazy_server_del
 }
 
 /// How the RESTORE in the replication stream differs from that of the client.
@@ -427,7 +427,7 @@ impl Effect {
     }
 
     fn words<'w>(&'w self, argv: &[&'w [u8]]) -> SmallVec<&'w [u8], 8> {
-        let mut words: SmallVec<&[u8], 8> = SmallVec::from_slice_copy(argv);
+        let mut words: SmallVec<&[u8], 8> = SmallVec::from(argv);
         if let Some(at_ms) = &self.at_ms {
             words[2] = at_ms.as_bytes();
             words.push(b"ABSTTL");
@@ -617,7 +617,7 @@ impl RestoreOptions {
 
     /// The access clock from the options, if the eviction policy uses one.
     fn clock(&self, cx: &Context<'_>) -> Option<u32> {
-        if cx.config.memory.maxmemory_policy.is_lfu() {
+        if cx.config.memory.maxmemory_policy.ranks_by_frequency() {
             return self.frequency.map(|counter| lfu_clock(cx.now_ms, counter));
         }
         let idle = self.idle?.min(u64::from(CLOCK_MASK)) as u32;

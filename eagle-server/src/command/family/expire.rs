@@ -136,7 +136,7 @@ fn expire_at(cx: &mut Context<'_>, mut args: Args<'_>, unit: Unit) -> Outcome {
                 cx.view.set_ttl(db, key, Some(at_ms))?;
                 if unit != Unit::UnixMillis {
                     let mut digits = itoa::Buffer::new();
-                    let mut words: SmallVec<&[u8], 4> = SmallVec::from_slice_copy(args.argv());
+                    let mut words: SmallVec<&[u8], 4> = SmallVec::from(args.argv());
                     words[0] = b"PEXPIREAT";
                     words[2] = digits.format(at_ms).as_bytes();
                     cx.effects.instead(db, &words);

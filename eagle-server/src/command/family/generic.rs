@@ -3,6 +3,7 @@
 use super::encoding;
 use super::long_value::{self, RelocationKind};
 use super::within;
+use crate::command::notify::clock::counts_uses;
 use crate::command::notify::clock::{idle_s, lfu_decayed};
 use crate::command::notify::replaced::type_at;
 use crate::command::request::args::Args;
@@ -13,7 +14,6 @@ use crate::command::request::spec::{
     Categories, Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope, Traits, UPDATED_KEY,
     help_row,
 };
-use eagle_base::config::EvictionPolicy;
 use eagle_base::config::special::EventClasses;
 use eagle_core::store::{KeyInfo, Text};
 
@@ -422,7 +422,7 @@ fn randomkey(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
             cx.again = Some(Again::WithAll);
             Ok(Flow::Done)
         }
-        None if cx.config.manners().randomkey_names_kept_key
+        None if cx.config.dialect().randomkey_names_kept_key
             && cx.node.keeps_expired(cx.now_ms) =>
         {
             // All keys have expired and may not be deleted now. DBSIZE counts them, so one of them is named.
@@ -537,16 +537,12 @@ pub(super) fn refcount(cx: &Context<'_>, key: &[u8]) -> Option<i64> {
     const SHARED_INTEGERS: i64 = 10_000;
     cx.view.find(cx.db(), key)?;
     let policy = cx.config.memory.maxmemory_policy;
-    let is_lru = matches!(
-        policy,
-        EvictionPolicy::VolatileLru | EvictionPolicy::AllkeysLru
-    );
-    let needs_clock = cx.config.memory.maxmemory > 0 && (is_lru || policy.is_lfu());
+    let needs_clock = cx.config.memory.maxmemory > 0 && counts_uses(policy);
     let shared = match cx.view.number_text(cx.db(), key) {
         Ok(Some(Text::Int(value))) => !needs_clock && (0..SHARED_INTEGERS).contains(&value),
         _ => false,
     };
-    let shared = shared && cx.config.manners().shares_small_integers;
+    let shared = shared && cx.config.dialect().shares_small_integers;
     Some(if shared { SHARED } else { 1 })
 }
 
@@ -564,7 +560,7 @@ fn object_idletime(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let Some(entry) = examined(cx, args.word()?) else {
         return cx.reply_null();
     };
-    if cx.config.memory.maxmemory_policy.is_lfu() {
+    if cx.config.memory.maxmemory_policy.ranks_by_frequency() {
         return Err(CommandError::new(
             "ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that when switching between \
              policies at runtime LRU and LFU data will take some time to adjust.",
@@ -588,7 +584,7 @@ fn object_freq(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let Some(entry) = examined(cx, args.word()?) else {
         return cx.reply_null();
     };
-    if !cx.config.memory.maxmemory_policy.is_lfu() {
+    if !cx.config.memory.maxmemory_policy.ranks_by_frequency() {
         return Err(CommandError::new(
             "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when \
              switching between policies at runtime LRU and LFU data will take some time to adjust.",

@@ -139,8 +139,8 @@ fn scan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if let Some(namespace) = cx.session.namespace() {
         return within::scan(cx, namespace, args);
     }
-    let cursor = read_cursor(args.word()?, cx.config.manners())?;
-    let options = ScanOptions::parse(args, Scanned::Keys, cx.config.manners())?;
+    let cursor = read_cursor(args.word()?, cx.config.dialect())?;
+    let options = ScanOptions::parse(args, Scanned::Keys, cx.config.dialect())?;
     let db = cx.db();
     let mut found: Vec<&[u8]> = Vec::new();
     let view = &cx.view;
@@ -279,7 +279,7 @@ fn flushall(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 }
 
 fn counts_as_lazy(cx: &Context<'_>, is_lazy: bool) -> bool {
-    is_lazy || cx.may_block && cx.config.manners().awaited_flush_is_lazy
+    is_lazy || cx.may_block && cx.config.dialect().awaited_flush_is_lazy
 }
 
 /// The reply. The tables are dropped already; unless they are to be freed lazily it comes once they are. If it `saves`,

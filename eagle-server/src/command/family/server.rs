@@ -125,7 +125,7 @@ fn lolwut(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if args.len() > 1 && args.accept("VERSION") {
         args.integer()?;
     }
-    let Product { title, version, .. } = cx.node.dialect().product_in(&cx.config);
+    let Product { title, version, .. } = cx.config.product();
     cx.out.verbatim(
         b"txt",
         format!(

@@ -32,8 +32,8 @@ pub(super) fn keys(cx: &mut Context<'_>, namespace: Namespace, mut args: Args<'_
 
 /// SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]
 pub(super) fn scan(cx: &mut Context<'_>, namespace: Namespace, mut args: Args<'_>) -> Outcome {
-    let cursor = read_cursor(args.word()?, cx.config.manners())?;
-    let options = ScanOptions::parse(args, Scanned::Keys, cx.config.manners())?;
+    let cursor = read_cursor(args.word()?, cx.config.dialect())?;
+    let options = ScanOptions::parse(args, Scanned::Keys, cx.config.dialect())?;
     let everything = ScanOptions {
         pattern: None,
         ..options

@@ -66,7 +66,7 @@ pub(super) fn open_to_all(batch: &Batch<'_>, request: &Request<'_>) -> Checked {
 #[inline(never)]
 pub(super) fn allowed_in_multi(batch: &Batch<'_>, request: &Request<'_>) -> Checked {
     let (name, is_flagged) = (&request.entry.full_name, request.has(Flags::NO_MULTI));
-    errors::refused_in_multi(name, is_flagged, batch.config.manners()).map_or(Ok(()), Err)
+    errors::refused_in_multi(name, is_flagged, batch.config.dialect()).map_or(Ok(()), Err)
 }
 
 /// Checks the ACL rules of the client's user.
@@ -140,7 +140,7 @@ fn may_wait(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> bool
 /// Whether the request needs memory. In Redis 7.0 a transaction's queue does when it grows, whatever the command.
 fn denies_oom(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> bool {
     let is_queued = session.in_multi() && !request.is(Traits::ENDS_QUEUE);
-    request.has(Flags::DENYOOM) || is_queued && !batch.config.manners().queues_above_maxmemory
+    request.has(Flags::DENYOOM) || is_queued && !batch.config.dialect().queues_above_maxmemory
 }
 
 /// The [gates of the node](gates), and the refusals that only a client's own request gets in their place.

@@ -10,7 +10,6 @@ mod lossless;
 mod multi;
 mod perform;
 mod prefixed;
-pub(super) mod released;
 mod slot_usage;
 mod young_script;
 

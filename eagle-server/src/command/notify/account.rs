@@ -162,8 +162,8 @@ impl LateAccount {
 }
 
 fn clipped(thread: &Thread, argv: &[&[u8]]) -> Vec<Vec<u8>> {
-    thread.with_added(|added| {
-        let limits = &added.monitoring;
+    thread.with_config(|config| {
+        let limits = &config.monitoring;
         let bytes_max = limits.slowlog_entry_max_string_len as usize;
         clip(argv, limits.slowlog_entry_max_argc as usize, bytes_max)
     })

@@ -54,7 +54,7 @@ impl Context<'_> {
         script: &Request<'_>,
         call: &Request<'_>,
     ) {
-        match self.config.manners().scripts_track_declared_keys {
+        match self.config.dialect().scripts_track_declared_keys {
             true => self.remember_keys(script),
             false => self.remember_keys(call),
         }

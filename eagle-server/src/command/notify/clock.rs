@@ -51,11 +51,7 @@ pub fn lfu_decayed(clock: u32, now_ms: u64, decay_minutes: u32) -> u8 {
 /// Whether an access to a key changes its clock under `policy`.
 #[inline]
 pub(crate) fn counts_uses(policy: EvictionPolicy) -> bool {
-    let is_lru = matches!(
-        policy,
-        EvictionPolicy::VolatileLru | EvictionPolicy::AllkeysLru
-    );
-    is_lru || policy.is_lfu()
+    policy.ranks_by_time() || policy.ranks_by_frequency()
 }
 
 /// Whether the command counts as an access to its keys. Reading only a key's metadata does not.
@@ -86,7 +82,7 @@ impl Context<'_> {
             return false;
         }
         // An LFU counter must grow only once for all attempts, and not for a new key.
-        let is_left = (!policy.is_lfu() || self.node.keyspace.density().is_on())
+        let is_left = (!policy.ranks_by_frequency() || self.node.keyspace.density().is_on())
             && !self.node.monitors.is_on(Observer::Modifications)
             && request.only_key().is_some()
             && request.entry.is(Traits::OF_VALUES)
@@ -157,7 +153,7 @@ impl Context<'_> {
 
     #[inline]
     fn clock_after(&self, clock: u32) -> u32 {
-        match self.config.memory.maxmemory_policy.is_lfu() {
+        match self.config.memory.maxmemory_policy.ranks_by_frequency() {
             true => self.counter_after(clock),
             false => lru_clock(self.now_ms),
         }

@@ -231,7 +231,7 @@ impl Context<'_> {
         if self.node.keeps_expired(self.now_ms) || self.node.hands_over(&self.view) {
             return;
         }
-        if !met.fields.is_empty() && !self.config.manners().leaves_expired_fields {
+        if !met.fields.is_empty() && !self.config.dialect().leaves_expired_fields {
             self.remove_met_fields(mark, &met.fields);
         }
         if self.view.met_expired() {
@@ -325,7 +325,7 @@ pub(in crate::command) fn deliver(
     let config = node.config.load();
     let limits = &config.clients.client_output_buffer_limit;
     let behind_reply = config
-        .manners()
+        .dialect()
         .own_messages_follow_reply
         .then(|| out.mark());
     let source = match session.origin().has_run_before() {

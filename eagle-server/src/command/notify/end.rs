@@ -95,7 +95,7 @@ fn tell_itself(cx: &mut Context<'_>, reply_at: Mark, own: OwnInvalidations) {
         return;
     }
     let is_before =
-        !cx.entry.has(Flags::REPLIES_FIRST) && !cx.config.manners().own_messages_follow_reply;
+        !cx.entry.has(Flags::REPLIES_FIRST) && !cx.config.dialect().own_messages_follow_reply;
     let mut behind = own.behind;
     if is_before || cx.replies_later {
         let amid = own.amid.into_iter().map(|message| (reply_at, message));

@@ -30,7 +30,7 @@ pub(in crate::command) fn remove_expired(thread: &Thread, met: &FoundExpired) {
             remove_if_expired(thread, &mut worker, &guard, locks, met.db, &met.key);
         }
     }
-    if node.config.load().manners().leaves_expired_fields {
+    if node.dialect().leaves_expired_fields {
         return;
     }
     for (db, key, fields) in by_hash(&met.fields) {

@@ -16,18 +16,16 @@ const EXPANDED_SHARE: u64 = 8;
 
 #[inline]
 pub(in crate::command) fn limits(thread: &Thread, config: &Config) -> Limits {
-    thread.with_added(|added| {
-        let (bytes, room) = match (added.budget.command_max_memory, config.memory.maxmemory) {
-            (0, 0) => (BYTES_WITHOUT_MAXMEMORY, 0),
-            (0, maxmemory) => (BYTES_MIN + maxmemory / 4, free_bytes(&thread.node, config)),
-            (bytes, _) => (bytes, 0),
-        };
-        Limits {
-            time_ms: added.budget.command_timeout,
-            bytes,
-            room,
-        }
-    })
+    let (bytes, room) = match (config.budget.command_max_memory, config.memory.maxmemory) {
+        (0, 0) => (BYTES_WITHOUT_MAXMEMORY, 0),
+        (0, maxmemory) => (BYTES_MIN + maxmemory / 4, free_bytes(&thread.node, config)),
+        (bytes, _) => (bytes, 0),
+    };
+    Limits {
+        time_ms: config.budget.command_timeout,
+        bytes,
+        room,
+    }
 }
 
 /// Returns how many bytes of compressed strings one transaction or script may decompress. By default, this limit is lower than the memory
@@ -35,7 +33,7 @@ pub(in crate::command) fn limits(thread: &Thread, config: &Config) -> Limits {
 /// them.
 pub(in crate::command) fn expanded_bytes_max(thread: &Thread, config: &Config) -> u64 {
     let maxmemory = config.memory.maxmemory;
-    if maxmemory == 0 || thread.with_added(|added| added.budget.command_max_memory) != 0 {
+    if maxmemory == 0 || config.budget.command_max_memory != 0 {
         return u64::MAX;
     }
     free_bytes(&thread.node, config).saturating_add(EXPANDED_BYTES_MIN + maxmemory / EXPANDED_SHARE)

@@ -47,15 +47,15 @@ pub(in crate::command) fn capabilities(client: &ClientInfo) -> &'static str {
 }
 
 /// The line of a client, with its line end.
-pub(in crate::command) fn describe(client: &ClientInfo, manners: &Differences, text: &mut String) {
-    describe_without(0, client, manners, text);
+pub(in crate::command) fn describe(client: &ClientInfo, dialect: &Differences, text: &mut String) {
+    describe_without(0, client, dialect, text);
 }
 
 /// The same, without counting `running_bytes` of the client's read buffer.
 pub(in crate::command) fn describe_without(
     running_bytes: usize,
     client: &ClientInfo,
-    manners: &Differences,
+    dialect: &Differences,
     text: &mut String,
 ) {
     number(text, "id=", client.id);
@@ -68,7 +68,7 @@ pub(in crate::command) fn describe_without(
     number(text, " age=", seconds_since(client.connected_at_ms));
     number(text, " idle=", seconds_since(client.last_active_ms()));
     word(text, " flags=", &flags(client));
-    if manners.client_line_has_totals {
+    if dialect.client_line_has_totals {
         word(text, " capa=", capabilities(client));
     }
     number(text, " db=", client.db());
@@ -76,7 +76,7 @@ pub(in crate::command) fn describe_without(
     number(text, " psub=", client.subscriptions.patterns());
     number(text, " ssub=", client.subscriptions.shard_channels());
     number(text, " multi=", client.multi());
-    if manners.client_line_has_watch_and_library {
+    if dialect.client_line_has_watch_and_library {
         number(text, " watch=", client.watching());
     }
     write_buffers(running_bytes, client, text);
@@ -95,7 +95,7 @@ pub(in crate::command) fn describe_without(
     );
     number(text, " redir=", redir);
     number(text, " resp=", client.resp());
-    write_later_fields(client, manners, text);
+    write_later_fields(client, dialect, text);
     text.push('\n');
 }
 
@@ -121,23 +121,23 @@ fn write_buffers(running_bytes: usize, client: &ClientInfo, text: &mut String) {
     word(text, " events=", if output > 0 { "rw" } else { "r" });
 }
 
-fn write_later_fields(client: &ClientInfo, manners: &Differences, text: &mut String) {
+fn write_later_fields(client: &ClientInfo, dialect: &Differences, text: &mut String) {
     // Clients for 7.0 never set these, so they do not see them.
     let (library, version) = client.library();
-    if manners.client_line_has_watch_and_library || !library.is_empty() || !version.is_empty() {
+    if dialect.client_line_has_watch_and_library || !library.is_empty() || !version.is_empty() {
         word(text, " lib-name=", &library);
         word(text, " lib-ver=", &version);
     }
-    if manners.client_line_has_thread {
+    if dialect.client_line_has_thread {
         // As in a Redis without I/O threads: the thread that runs a request has read it.
         text.push_str(" io-thread=0");
     }
-    if manners.client_line_has_totals || manners.reports_as_redis_8_8 {
+    if dialect.client_line_has_totals || dialect.reports_as_redis_8_8 {
         number(text, " tot-net-in=", client.bytes_in.value());
         number(text, " tot-net-out=", client.bytes_out.value());
         // Only with Valkey's dialect does `tot-cmds` include the commands inside scripts and transactions. The other dialects leave them
         // out, because counting them would slow down every command.
-        let commands = match manners.client_line_has_totals {
+        let commands = match dialect.client_line_has_totals {
             true => &client.commands,
             false => &client.requests,
         };

@@ -25,8 +25,8 @@ pub(in crate::command) fn is_lossless(
     user: &Identity,
 ) -> bool {
     let is_configured = || {
-        thread.with_added(|added| {
-            let config = &added.lossless;
+        thread.with_config(|config| {
+            let config = &config.lossless;
             let mut users = config.cluster_lossless_users.split_ascii_whitespace();
             config.cluster_lossless != Some(LosslessMode::OnRequest)
                 || users.any(|name| name.as_bytes() == user.name())

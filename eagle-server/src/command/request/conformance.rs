@@ -79,7 +79,7 @@ fn info_is_that_of_7_0_15() {
         let Reply::Array(theirs) = &reply.items()[0] else {
             continue;
         };
-        let ours = written(|out| write_info(out, table(), entry, Dialect::Redis70.manners()));
+        let ours = written(|out| write_info(out, table(), entry, Dialect::Redis70.differences()));
         for ((field, ours), theirs) in INFO_FIELDS.iter().zip(ours.items()).zip(theirs) {
             let differs = normal(ours) != normal(theirs);
             assert!(

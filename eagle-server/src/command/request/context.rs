@@ -159,7 +159,7 @@ impl Context<'_> {
     /// The order of `locale-collate`. `None` if strings are compared byte by byte.
     #[inline]
     pub(in crate::command) fn collation(&self) -> Option<Arc<Collation>> {
-        match self.config.inert.locale_collate.is_empty() {
+        match self.config.process.locale_collate.is_empty() {
             true => None,
             false => self.node.services().collation.load_full(),
         }
@@ -248,7 +248,7 @@ impl Context<'_> {
             .map(|it| it.topology());
         match topology.is_some_and(|it| !it.serving().contains(&it.myself())) {
             false => "master",
-            true if self.thread.with_added(|it| it.lossless.cluster_witness) => "witness",
+            true if self.thread.with_config(|it| it.lossless.cluster_witness) => "witness",
             true => "none",
         }
     }
@@ -275,7 +275,7 @@ impl Context<'_> {
             self.out.simple(line);
         }
         self.out.simple("HELP");
-        self.out.simple(self.config.manners().help_on_help);
+        self.out.simple(self.config.dialect().help_on_help);
         Ok(Flow::Done)
     }
 }

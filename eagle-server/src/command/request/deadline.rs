@@ -95,7 +95,7 @@ impl Context<'_> {
             self.effects.none();
             return Ok(());
         }
-        if self.config.manners().past_time_expires {
+        if self.config.dialect().past_time_expires {
             self.node.keyspace.add_expired(1);
             self.notify(EventClasses::EXPIRED, "expired", key);
         } else {

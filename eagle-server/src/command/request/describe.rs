@@ -3,11 +3,11 @@
 use super::spec::{BeginSearch, Command, FindKeys, KeyFlags, KeySpec};
 use super::syntax::{self, Argument};
 use super::table::{Entry, Table};
-use eagle_base::config::Manners;
+use eagle_base::config::Differences;
 use eagle_core::resp::Writer;
 
 /// Writes the entry of COMMAND INFO: ten elements, the last being the subcommands' entries.
-pub fn write_info(out: &mut Writer, table: &Table, entry: &Entry, manners: &Manners) {
+pub fn write_info(out: &mut Writer, table: &Table, entry: &Entry, dialect: &Differences) {
     let command = entry.command;
     out.array(10);
     out.bulk(&entry.full_name);
@@ -30,11 +30,11 @@ pub fn write_info(out: &mut Writer, table: &Table, entry: &Entry, manners: &Mann
         .iter()
         .for_each(|spec| write_key_spec(out, spec));
     match entry.subcommands.len() {
-        0 if manners.no_subcommands_are_a_set => out.set(0),
+        0 if dialect.no_subcommands_are_a_set => out.set(0),
         count => out.array(count),
     }
     for id in &entry.subcommands {
-        write_info(out, table, &table.entries()[*id], manners);
+        write_info(out, table, &table.entries()[*id], dialect);
     }
 }
 

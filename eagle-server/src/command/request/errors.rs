@@ -1,6 +1,6 @@
 //! Errors that more than one command replies.
 
-use eagle_base::config::Manners;
+use eagle_base::config::Differences;
 use eagle_core::store::StoreError;
 use eagle_core::text::c_string::c_string;
 use eagle_script::ScriptError;
@@ -189,10 +189,10 @@ pub fn unknown_command(argv: &[&[u8]]) -> CommandError {
 pub fn refused_in_multi(
     full_name: &str,
     is_flagged: bool,
-    manners: &Manners,
+    dialect: &Differences,
 ) -> Option<CommandError> {
-    let is_refused = is_flagged || manners.also_refused_in_multi.contains(&full_name);
-    is_refused.then(|| match manners.names_command_refused_in_multi {
+    let is_refused = is_flagged || dialect.also_refused_in_multi.contains(&full_name);
+    is_refused.then(|| match dialect.names_command_refused_in_multi {
         true => CommandError::owned(format!(
             "ERR Command '{full_name}' not allowed inside a transaction"
         )),

@@ -14,7 +14,7 @@ use super::traits::Traits;
 use crate::node::Node;
 use eagle_core::store::{HashedKey, HashedKeys, Keyspace, View, key_slot};
 use eagle_script::{ScriptFlags, Source, current_libraries, declared_flags};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::cell::OnceCell;
 
 /// A command with the right number of arguments, and what follows from them.
@@ -290,7 +290,7 @@ fn listed(entry: &Entry, argv: &[&[u8]]) -> SmallVec<ListedKey, 4> {
         is_key,
     };
     if let Some(position) = entry.only_key.filter(|position| *position < argv.len()) {
-        return smallvec![listed(position, true)];
+        return SmallVec::from([listed(position, true)]);
     }
     let found = keys::find_routed(entry, argv);
     (found.iter())

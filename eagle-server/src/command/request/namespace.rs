@@ -97,7 +97,7 @@ pub(in crate::command) fn said<'w>(
     entry: &Entry,
     argv: &[&'w [u8]],
 ) -> SmallVec<&'w [u8], 8> {
-    let mut words = SmallVec::from_slice_copy(argv);
+    let mut words = SmallVec::from(argv);
     if let Some(namespace) = namespace {
         for position in named(entry, argv) {
             words[position] = namespace.said(argv[position]).unwrap_or(argv[position]);

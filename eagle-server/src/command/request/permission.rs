@@ -278,7 +278,7 @@ pub(in crate::command) fn told<'e>(
     error: &'e CommandError,
 ) -> &'e CommandError {
     static NO_AUTH: CommandError = errors::NO_AUTH;
-    let must_log_in = config.manners().login_comes_first
+    let must_log_in = config.dialect().login_comes_first
         && !session.authenticated
         && !node.acl.default_user().is_open()
         && !entry.is_some_and(|entry| entry.has(Flags::NO_AUTH));
@@ -339,7 +339,7 @@ pub fn may_access_channel(user: &Identity, channel: &[u8], is_pattern: bool) -> 
 /// The error for a client's command.
 pub fn refusal(denial: Denial, session: &Session, config: &Config, entry: &Entry) -> CommandError {
     match denial {
-        _ if config.manners().denials_name_user => {
+        _ if config.dialect().denials_name_user => {
             CommandError::owned(format!("NOPERM {}", reason(denial, session, entry)))
         }
         Denial::Database(_) => {
@@ -379,7 +379,7 @@ pub(in crate::command) fn refusal_in_script(
     config: &Config,
     entry: &Entry,
 ) -> String {
-    match config.manners().denials_name_user {
+    match config.dialect().denials_name_user {
         true => format!("ACL failure in script: {}", reason(denial, session, entry)),
         false => format!("The user executing the script {}", script_reason(denial)),
     }

@@ -3,7 +3,7 @@
 use super::args::Args;
 use super::errors::{self, CommandError};
 use super::table::TYPES;
-use eagle_base::config::Manners;
+use eagle_base::config::Differences;
 use eagle_core::store::{KeyInfo, View, key_slot};
 use eagle_core::text::glob::{self, Case};
 use eagle_core::text::integer;
@@ -37,8 +37,8 @@ pub fn parse_cursor(word: &[u8]) -> Result<u64, CommandError> {
 }
 
 /// Reads a cursor as the dialect does.
-pub fn read_cursor(word: &[u8], manners: &Manners) -> Result<u64, CommandError> {
-    if manners.takes_any_cursor {
+pub fn read_cursor(word: &[u8], dialect: &Differences) -> Result<u64, CommandError> {
+    if dialect.takes_any_cursor {
         return parse_cursor(word);
     }
     let digits = word.trim_ascii_start();
@@ -97,13 +97,13 @@ impl<'a> ScanOptions<'a> {
     pub fn parse(
         mut args: Args<'a>,
         scanned: Scanned,
-        manners: &Manners,
+        dialect: &Differences,
     ) -> Result<ScanOptions<'a>, CommandError> {
         let mut options = ScanOptions {
             pattern: None,
             count: 10,
             kind: None,
-            spares_other_kinds: manners.scan_checks_type_first,
+            spares_other_kinds: dialect.scan_checks_type_first,
             names_only: false,
         };
         while !args.is_empty() {
@@ -115,7 +115,7 @@ impl<'a> ScanOptions<'a> {
                 options.pattern = Some(args.word()?).filter(|pattern| *pattern != b"*");
             } else if scanned == Scanned::Keys && args.accept("TYPE") {
                 let kind = args.word()?;
-                if manners.scan_checks_type_first {
+                if dialect.scan_checks_type_first {
                     check_kind(kind)?;
                 }
                 options.kind = Some(kind);
@@ -123,7 +123,7 @@ impl<'a> ScanOptions<'a> {
                 NAMES_ONLY.into_iter().find(|(name, ..)| args.accept(name))
             {
                 if owner != scanned {
-                    return Err(match manners.misplaced_scan_options.contains(&name) {
+                    return Err(match dialect.misplaced_scan_options.contains(&name) {
                         true => CommandError::owned(format!(
                             "ERR {name} option can only be used in {command}"
                         )),
@@ -215,8 +215,8 @@ mod tests {
     #[test]
     fn options_are_read_in_any_order() {
         let parse = |words: &[&[u8]]| {
-            let manners = eagle_base::config::Dialect::Redis70.manners();
-            let options = ScanOptions::parse(Args::new(words, 0), Scanned::Set, manners);
+            let dialect = eagle_base::config::Dialect::Redis70.differences();
+            let options = ScanOptions::parse(Args::new(words, 0), Scanned::Set, dialect);
             options.map(|options| (options.pattern.map(<[u8]>::to_vec), options.count))
         };
         assert_eq!(parse(&[]), Ok((None, 10)));

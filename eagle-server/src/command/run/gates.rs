@@ -11,7 +11,7 @@ use crate::command::service::replication::primary::lacks_replicas;
 use crate::command::service::{pool_file, saving};
 use crate::node::Node;
 use crate::session::Session;
-use eagle_base::config::{Config, Differences};
+use eagle_base::config::Config;
 use std::sync::atomic::Ordering::Relaxed;
 
 struct Gate {
@@ -81,7 +81,7 @@ const GATES: [Gate; 10] = [
     },
     Gate {
         applies: |request, config| {
-            let served = Differences::of(config).also_served_while_loading;
+            let served = config.dialect().also_served_while_loading;
             !request.has(Flags::LOADING) && !served.contains(&&*request.entry.full_name)
         },
         refusal: |node, _| node.loading.is_shown().then_some(errors::LOADING),

@@ -32,7 +32,7 @@ pub(in crate::command) fn lock_for_queue(cx: &mut Context<'_>) -> bool {
     }
     let has_default_rules = || {
         cx.thread
-            .with_added(|added| !added.series.ts_compaction_policy.is_empty())
+            .with_config(|config| !config.series.ts_compaction_policy.is_empty())
     };
     let (mut slots, mut needs_all) = (Vec::new(), false);
     let queue = in_databases(&cx.config, cx.queue, cx.db());

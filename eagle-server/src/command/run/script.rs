@@ -295,25 +295,25 @@ impl ScriptHost<'_, '_> {
     /// Whether the script may call this command, apart from the state of the node and where its keys are.
     pub(super) fn admit(&self, argv: &[&[u8]]) -> Result<&'static Entry, Refusal> {
         let refuse = |entry, text: &str| Err(self.refused(entry, Refusal::Told(text.into())));
-        let (cx, manners) = (&*self.cx, self.cx.config.manners());
+        let (cx, dialect) = (&*self.cx, self.cx.config.dialect());
         let entry = match table().lookup(argv) {
             Lookup::Found(entry) => entry,
-            Lookup::UnknownSubcommand(container) if manners.script_calls_name_subcommand => {
+            Lookup::UnknownSubcommand(container) if dialect.script_calls_name_subcommand => {
                 let error = errors::unknown_subcommand(&container.full_name, argv[1]);
                 return told_error(&error).map_err(|refusal| self.refused(None, refusal));
             }
-            _ => return refuse(None, manners.script_calls_unknown),
+            _ => return refuse(None, dialect.script_calls_unknown),
         };
         let some = Some(entry);
         if !entry.command.accepts(argv.len()) {
-            return refuse(some, manners.script_calls_wrong_arity);
+            return refuse(some, dialect.script_calls_wrong_arity);
         }
         if entry.has(Flags::NOSCRIPT)
-            && !(manners.scripts_call_blocking
+            && !(dialect.scripts_call_blocking
                 && (entry.has(Flags::BLOCKING) || entry.command.name == "wait"))
             && !cx.node.scripts.unrestricted.load(Ordering::Relaxed)
         {
-            return refuse(some, manners.script_calls_forbidden);
+            return refuse(some, dialect.script_calls_forbidden);
         }
         if let Err(denial) = permission::check_nested(cx, entry, argv, DenialContext::Script) {
             let text = permission::refusal_in_script(denial, cx.session, &cx.config, entry);

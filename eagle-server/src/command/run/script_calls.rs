@@ -75,10 +75,10 @@ impl ScriptHost<'_, '_> {
 
     /// The error that a killed script gets, at the next interruption or when it is about to write.
     fn killed(&self) -> &'static [u8] {
-        let manners = self.cx.config.manners();
+        let dialect = self.cx.config.dialect();
         match self.script.is_eval {
-            true => manners.script_killed.as_bytes(),
-            false => manners.function_killed.as_bytes(),
+            true => dialect.script_killed.as_bytes(),
+            false => dialect.function_killed.as_bytes(),
         }
     }
 

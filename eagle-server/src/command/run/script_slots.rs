@@ -8,7 +8,6 @@ use crate::command::request::context::Again;
 use crate::command::request::namespace as names;
 use crate::command::request::spec::{Categories, Flags, Scope};
 use crate::command::service::moves;
-use eagle_base::config::Differences;
 use eagle_cluster::Cluster;
 use eagle_cluster::route::{DOWN, DOWN_READ_ONLY, Route};
 use eagle_script::Refusal;
@@ -75,7 +74,7 @@ impl ScriptHost<'_, '_> {
             Route::Refused(DOWN) => {
                 return told("Script attempted to execute a command while the cluster is down");
             }
-            _ => return told(Differences::of(&self.cx.config).script_key_is_elsewhere),
+            _ => return told(self.cx.config.dialect().script_key_is_elsewhere),
         }
         Ok(())
     }

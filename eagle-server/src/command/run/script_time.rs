@@ -19,7 +19,7 @@ fn clock() -> Duration {
 /// The reply of TIME, inside a script or not.
 pub(in crate::command) fn read(cx: &mut Context<'_>) -> Duration {
     let mut now = clock();
-    if cx.session.in_script && cx.config.manners().time_stands_in_scripts {
+    if cx.session.in_script && cx.config.dialect().time_stands_in_scripts {
         // TIME normally returns the same value throughout a script. Once the script counts as busy, TIME advances again, as in Redis. So a
         // script that loops until a certain time can end.
         let first = *cx.session.script_time.get_or_insert(now);

@@ -18,7 +18,6 @@ use crate::command::request::{keys, permission};
 use crate::node::Thread;
 use crate::session::{Answer, PauseMode, ReadyKey, Session, Waiter, distinct_keys, has_hung_up};
 use eagle_base::clock::{Moment, unix_ms};
-use eagle_base::config::Differences;
 use eagle_cluster::Topology;
 use eagle_cluster::route::{DOWN, Route, UNBOUND, redirection_for};
 use eagle_core::resp::Writer;
@@ -77,7 +76,7 @@ fn serve_key(
     let mut found: Option<Option<Kind>> = None;
     let mut after = 0;
     let kind_in = |view: &View<'_>, key: &[u8]| view.find(db, key)?.value_type().kind();
-    let prefers_first = Differences::served_by(&node.config).blocked_pop_prefers_first_key;
+    let prefers_first = node.dialect().blocked_pop_prefers_first_key;
     while let Some(waiter) = node.blocked.next(db, key, after, found) {
         let Some(task) = waiter.task.downcast_ref::<Task>() else {
             return true;
@@ -101,7 +100,7 @@ fn serve_key(
         if !waiter.is_concerned_by(holds) {
             let has_ended = holds.is_none() && view.met_expired();
             drop(view);
-            if has_ended && batch.config.manners().waking_removes_expired {
+            if has_ended && batch.config.dialect().waking_removes_expired {
                 remove_if_expired(thread, &mut worker, batch.guard, section.lend(), db, key);
             }
             found = Some(holds);

@@ -164,7 +164,7 @@ impl Wanted {
 
 /// The refusal of WAIT at a replica.
 pub fn wait_on_replica(node: &Node) -> CommandError {
-    match node.config.load().manners().wait_refusal_cites_redis {
+    match node.dialect().wait_refusal_cites_redis {
         true => errors::WAIT_ON_REPLICA,
         false => WAIT_ON_REPLICA_SHORT,
     }

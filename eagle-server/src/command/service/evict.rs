@@ -491,7 +491,9 @@ fn score(node: &Node, config: &Config, view: &View<'_>, db: u8, entry: &KeyInfo<
             let credit = &node.services().density_credit;
             credit.score(density, entry.clock(), rough_bytes(view, db, entry))
         }
-        _ if policy.is_lfu() => 255 - u64::from(lfu_decayed(entry.clock(), now_ms, decay_minutes)),
+        _ if policy.ranks_by_frequency() => {
+            255 - u64::from(lfu_decayed(entry.clock(), now_ms, decay_minutes))
+        }
         _ => u64::from(idle_s(entry.clock(), now_ms)),
     }
 }

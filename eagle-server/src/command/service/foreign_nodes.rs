@@ -90,7 +90,7 @@ fn change(node: &Node, cluster: &Cluster, next: Admission) -> bool {
     let before = std::mem::replace(&mut *node.services().admission.lock(), next);
     let is_toggled = (before == Admission::Closed) != (next == Admission::Closed);
     if is_toggled {
-        let settings = node.config.settings();
+        let settings = node.config.snapshot();
         secret::apply(node, cluster, &settings, false);
         if let Err(error) = lossless_settings::apply(node, &settings) {
             tracing::warn!("Can't change lossless failover: {error}");

@@ -2,16 +2,16 @@
 
 use super::foreign_nodes;
 use crate::node::Node;
-use eagle_base::config::Settings;
+use eagle_base::config::Config;
 use eagle_base::config::topic::lossless::LosslessMode;
 use eagle_cluster::lossless::{self, Rules};
 
-pub(crate) fn is_on(settings: &Settings) -> bool {
-    (settings.added.lossless.cluster_lossless).is_some_and(|mode| mode != LosslessMode::No)
+pub(crate) fn is_on(config: &Config) -> bool {
+    (config.lossless.cluster_lossless).is_some_and(|mode| mode != LosslessMode::No)
 }
 
-pub(crate) fn apply(node: &Node, settings: &Settings) -> Result<(), String> {
-    let sentinel = &settings.added.sentinel;
+pub(crate) fn apply(node: &Node, config: &Config) -> Result<(), String> {
+    let sentinel = &config.sentinel;
     let sentinel_port = match (
         sentinel.cluster_sentinel_port,
         sentinel.cluster_sentinel_announce_port,
@@ -22,13 +22,12 @@ pub(crate) fn apply(node: &Node, settings: &Settings) -> Result<(), String> {
     let is_suspended = foreign_nodes::are_admitted(node);
     let wanted = lossless::Settings {
         sentinel_port: (!sentinel.cluster_sentinel_name.is_empty()).then_some(sentinel_port),
-        is_on: is_on(settings) && !is_suspended,
-        is_turned_off: is_suspended
-            || settings.added.lossless.cluster_lossless == Some(LosslessMode::No),
-        replicas_vote: settings.added.lossless.cluster_replicas_vote,
-        is_witness: settings.added.lossless.cluster_witness,
-        timeout_ms: settings.added.lossless.cluster_lossless_timeout,
-        replicas_min: settings.config.replication.min_replicas_to_write as usize,
+        is_on: is_on(config) && !is_suspended,
+        is_turned_off: is_suspended || config.lossless.cluster_lossless == Some(LosslessMode::No),
+        replicas_vote: config.lossless.cluster_replicas_vote,
+        is_witness: config.lossless.cluster_witness,
+        timeout_ms: config.lossless.cluster_lossless_timeout,
+        replicas_min: config.replication.min_replicas_to_write as usize,
     };
     match &node.cluster {
         Some(cluster) => Ok(cluster.act(|state, _| state.configure_lossless(wanted))?),

@@ -9,9 +9,8 @@ use crate::command::service::{own_files, pool_file};
 use crate::node::{Node, unix_ms};
 use crate::repl::{Batch, Job, position_of};
 use eagle_base::clock::steady_s;
-use eagle_base::config::Differences;
+use eagle_base::config::Config;
 use eagle_base::config::topic::VersionCheck;
-use eagle_base::config::{Config, EvictionPolicy};
 use eagle_base::position::{self, Position};
 use eagle_base::process::affinity::Work;
 use eagle_base::process::threads;
@@ -175,11 +174,11 @@ pub(in crate::command) fn form(node: &Node, config: &Config, parts: Parts) -> Fo
         key_delay: config.debug.rdb_key_save_delay,
         now_s: unix_ms() / 1000,
         last_use: match config.memory.maxmemory_policy {
-            policy if policy.is_lfu() && node.keyspace.density().is_on() => {
+            policy if policy.ranks_by_frequency() && node.keyspace.density().is_on() => {
                 |clock, _| Use::Frequency(Density::counter(clock))
             }
-            policy if policy.is_lfu() => |clock, _| Use::Frequency(clock as u8),
-            EvictionPolicy::AllkeysLru | EvictionPolicy::VolatileLru => {
+            policy if policy.ranks_by_frequency() => |clock, _| Use::Frequency(clock as u8),
+            policy if policy.ranks_by_time() => {
                 |clock, now_ms| Use::Idle(idle_s(clock, now_ms).into())
             }
             _ => |_, _| Use::Unknown,
@@ -256,7 +255,7 @@ pub fn load(
 ) -> Result<Loaded, String> {
     let started = Instant::now();
     let config = node.config.snapshot();
-    let is_standby = node.config.added().load().archive.standby_mode;
+    let is_standby = node.config.load().archive.standby_mode;
     let options = Options {
         replaces: present == Present::Replaced,
         keeps_expired: node.following.is_replica() || is_standby,
@@ -337,12 +336,12 @@ pub(in crate::command) fn load_options(config: &Config) -> Options {
     Options {
         now_ms: unix_ms(),
         databases: u64::from(config.process.databases),
-        versions: match Differences::of(config).checks_version_of_files {
+        versions: match config.dialect().checks_version_of_files {
             true => versions(config),
             false => Versions::Any,
         },
         is_checked: config.persistence.rdbchecksum,
-        clock: if config.memory.maxmemory_policy.is_lfu() {
+        clock: if config.memory.maxmemory_policy.ranks_by_frequency() {
             |last_use, now_ms| match last_use {
                 Use::Frequency(counter) => Some(lfu_clock(now_ms, counter)),
                 _ => None,

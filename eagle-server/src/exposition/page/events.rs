@@ -3,12 +3,13 @@
 
 use crate::command::health::address_of;
 use crate::node::Node;
-use eagle_base::config::Settings;
+use eagle_base::config::Config;
 use eagle_base::config::directive::{self, Flags};
 use eagle_cluster::{NodeFlags, NodeId, Topology};
 use eagle_metrics::health::{Finding, Judgement, Level, Reason, listed};
 use eagle_metrics::timeline::Tone;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 type Event = (Tone, String);
 
@@ -37,7 +38,7 @@ pub(super) fn start(node: &Node) -> Event {
 /// The node as it was last seen.
 pub(super) struct Events {
     judgement: Judgement,
-    config: Settings,
+    config: Arc<Config>,
     members: Members,
     primary: Option<String>,
     saves: u64,
@@ -49,7 +50,7 @@ impl Events {
         let topology = node.cluster.as_ref().map(|cluster| cluster.topology());
         Events {
             judgement: Judgement::default(),
-            config: node.config.settings(),
+            config: node.config.snapshot(),
             members: topology.map_or_else(Members::new, |topology| members(&topology)),
             primary: link.map(|link| format!("{}:{}", link.primary.host, link.primary.port)),
             saves: node.saving.past().saves,
@@ -123,7 +124,7 @@ fn health(before: &Judgement, now: &Judgement) -> Vec<Event> {
 }
 
 /// The event for changed directives. The page is public, so it shows only numbers, `yes` and `no`, and never a secret.
-fn settings(before: &Settings, now: &Settings) -> Option<Event> {
+fn settings(before: &Config, now: &Config) -> Option<Event> {
     if before == now {
         return None;
     }

@@ -65,7 +65,7 @@ fn describe(records: &Records, node: &Node, shows_keys: bool) -> Value {
         })
     });
     let report = *node.archiving().report.lock();
-    let is_archived = node.config.added().load().archive.archive_mode;
+    let is_archived = node.config.load().archive.archive_mode;
     let losses = health::losses(node).into_iter().flatten().zip(FAILURES);
     let slow = node.slowlog.newest(SLOW_MAX);
     json!({

@@ -169,9 +169,9 @@ fn admit(thread: &Rc<Thread>, info: Arc<ClientInfo>) -> Option<Connection> {
         return None;
     }
     let mut session = Session::new(info, node.acl.default_user());
-    thread.with_added(|added| {
-        session.may_use_sentinel = !added.sentinel.cluster_sentinel_name.is_empty();
-        (session.info).hide_cluster(added.sentinel.cluster_sentinel_port != 0);
+    thread.with_config(|config| {
+        session.may_use_sentinel = !config.sentinel.cluster_sentinel_name.is_empty();
+        (session.info).hide_cluster(config.sentinel.cluster_sentinel_port != 0);
     });
     let session = Admitted::new(session, node.clone());
     Some(attach(thread, Idle::new(session, CREDIT_MAX)))

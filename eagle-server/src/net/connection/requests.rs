@@ -201,6 +201,6 @@ fn limits(batch: &Batch<'_>, session: &Session) -> Limits {
         args_max: ARGUMENTS_MAX,
         bulk_bytes_max: session.input_limit(batch.config.clients.proto_max_bulk_len as usize),
         unauthenticated: !session.authenticated,
-        syntax: batch.config.manners().request_syntax,
+        syntax: batch.config.dialect().request_syntax,
     }
 }

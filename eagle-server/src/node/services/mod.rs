@@ -118,11 +118,11 @@ pub(crate) struct SlotsAudience {
 }
 
 impl Node {
-    /// Returns the behaviours of the server that `dialect` imitates. Unlike `Config::manners`, the result distinguishes Redis 8.8 from
+    /// Returns the behaviours of the server that `dialect` imitates. Unlike `Config::dialect`, the result distinguishes Redis 8.8 from
     /// Redis 8.0.
     #[inline]
     pub(crate) fn dialect(&self) -> &'static Differences {
-        Differences::served_by(&self.config)
+        self.config.dialect()
     }
 
     /// Returns the node's additional state.

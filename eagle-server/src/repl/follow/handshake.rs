@@ -4,7 +4,7 @@ use super::wire::Wire;
 use crate::repl::ancestry::{self, Ancestry};
 use crate::repl::releases::field;
 use bytes::Bytes;
-use eagle_base::config::Settings;
+use eagle_base::config::Config;
 use eagle_base::config::topic::preset::Preset;
 use eagle_cluster::outbound::{configured_auth, needs_no_password};
 use eagle_core::resp::{Reply, ReplyLimits};
@@ -41,9 +41,8 @@ fn shown(line: &[u8]) -> String {
 
 /// Returns true if a preset has derived `masterauth` from the node's own password. In that case, having a `masterauth` does not mean that
 /// the primary requires a password.
-pub(crate) fn is_password_derived(settings: &Settings) -> bool {
-    let config = &settings.config;
-    settings.added.preset.preset != Preset::None
+pub(crate) fn is_password_derived(config: &Config) -> bool {
+    config.preset.preset != Preset::None
         && config.replication.masterauth == config.security.requirepass
 }
 

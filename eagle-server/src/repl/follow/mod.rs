@@ -14,7 +14,7 @@ mod payload;
 mod socket;
 mod wire;
 
-pub use handshake::{AS_VALKEY, Answer, Introduction, ask, greet, keyspace_bytes};
+pub use handshake::{Answer, Introduction, ask, keyspace_bytes};
 pub(crate) use handshake::{
     ask_ancestry, introduce, is_password_derived, node_id, redis_version, tell_node_id,
 };

@@ -2,9 +2,9 @@
 
 use super::deadline;
 use bytes::{BufMut, Bytes};
-use eagle_server::cluster::bus::{FrameSplitter, decode, encode};
-use eagle_server::cluster::config_file::ClusterFile;
-use eagle_server::cluster::state::{ClusterState, Config, Effect, LinkId};
+use eagle_cluster::bus::{FrameSplitter, decode, encode};
+use eagle_cluster::config_file::ClusterFile;
+use eagle_cluster::state::{ClusterState, Config, Effect, LinkId};
 use eagledb_tests::port::Port;
 use std::collections::HashMap;
 use std::io::{ErrorKind, Read, Write};

@@ -6,8 +6,8 @@ mod bus_host;
 mod redis;
 
 use bus_host::BusHost;
-use eagle_server::cluster::config_file::ClusterFile;
-use eagle_server::cluster::state::Effect;
+use eagle_cluster::config_file::ClusterFile;
+use eagle_cluster::state::Effect;
 use eagledb_tests::skip;
 use redis::Redis;
 use std::time::{Duration, Instant};

@@ -455,11 +455,11 @@ fn without(
         }
         kept.bytes.reserve(uncopied.byte_len());
         kept.bytes
-            .extend_from_slice(&uncopied.before(rest).without(0, 1).to_tagged());
+            .extend_from_slice_copy(&uncopied.before(rest).without(0, 1).to_tagged());
         (uncopied, removed) = (rest, removed + 1);
     }
     (removed > 0).then(|| {
-        kept.bytes.extend_from_slice(&uncopied.to_tagged());
+        kept.bytes.extend_from_slice_copy(&uncopied.to_tagged());
         kept.len = len.saturating_sub(removed as usize);
         kept
     })

@@ -95,7 +95,7 @@ fn pack<'e>(
     before: ElementRun<'_>,
     new: impl Iterator<Item = Text<'e>>,
     after: ElementRun<'_>,
-) -> Option<SmallVec<u8, 2 * RUN_BYTES_MAX>> {
+) -> Option<SmallVec<u8, { 2 * RUN_BYTES_MAX }>> {
     let bytes_max = if len == 1 {
         LONE_BYTES_MAX
     } else {
@@ -110,11 +110,11 @@ fn pack<'e>(
         ..0x80 => value.push(len as u8),
         _ => value.extend([len as u8 | 0x80, (len >> 7) as u8]),
     }
-    value.extend_from_slice(&before);
+    value.extend_from_slice_copy(&before);
     for element in new {
         room = room.checked_sub(element_bytes(element))?;
         run::push(&mut value, element);
     }
-    value.extend_from_slice(&after);
+    value.extend_from_slice_copy(&after);
     Some(value)
 }

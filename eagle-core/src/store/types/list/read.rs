@@ -217,7 +217,6 @@ impl<'v> ListIter<'v> {
     }
 
     /// Shows the next `count` elements. Unlike the iterator, it keeps no memory for the compressed chunks that it has passed.
-    #[doc(hidden)]
     #[inline]
     pub fn show_texts(mut self, mut count: u64, mut show: impl FnMut(Text<'_>)) {
         let (reader, towards) = (self.reader, self.towards);

@@ -206,7 +206,7 @@ fn put(
         let header = alloc_header(writer, id, [array.len, array.directory], &[])?;
         return change.put_extended(place, id, Body::Apart(header), Ttl::Keep);
     }
-    let mut bytes = SmallVec::<u8, 512>::from_slice_copy(old);
+    let mut bytes = SmallVec::<u8, 512>::from(old);
     bytes.resize(edit.len as usize, 0);
     for (at, run) in edit.runs {
         bytes[*at as usize..][..run.len()].copy_from_slice(run);

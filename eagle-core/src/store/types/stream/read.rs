@@ -93,7 +93,6 @@ impl<'a> StreamRef<'a> {
     }
 
     /// The ids of all nodes. Unlike [`StreamRef::iter_nodes`], it expands no compressed node.
-    #[doc(hidden)]
     pub fn node_ids(&self) -> impl Iterator<Item = StreamId> + use<'a> {
         self.heads_from(StreamId::MIN).map(|head| head.first)
     }

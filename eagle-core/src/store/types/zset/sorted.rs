@@ -251,7 +251,7 @@ impl Sorted {
         first: u64,
         mut count: usize,
     ) -> Result<(), StoreError> {
-        let mut members = SmallVec::<(&[u8], Hash), Ranks::LEAF_MAX>::new();
+        let mut members = SmallVec::<(&[u8], Hash), { Ranks::LEAF_MAX }>::new();
         while count > 0 {
             writer.settle();
             let reader = writer.reader();

@@ -7,10 +7,10 @@ use crate::access::Access;
 use crate::address::Address;
 use crate::outcome::{Failure, fail, warn};
 use crate::peer::Peer;
+use eagle_base::config::Secret;
 use eagle_base::config::command_line::Sources;
 use eagle_base::config::file::{self, Startup, Surroundings};
 use eagle_base::config::topic::preset::Preset;
-use eagle_base::config::{Added, Secret};
 use eagle_core::text::split_args::quote_into;
 use rustix::process::Signal;
 use std::io;
@@ -77,7 +77,7 @@ impl Settings {
         }
         lines.extend_from_slice(&Zeroizing::new(given.options));
         lines.push(b'\n');
-        let (startup, added) = load(&folder(&dir, first_port), &lines)?;
+        let startup = load(&folder(&dir, first_port), &lines)?;
         let access = sign_in_by(&startup, &access, &mut lines);
         Ok(Settings {
             dir,
@@ -88,7 +88,7 @@ impl Settings {
             is_volatile: startup.config.pool.pool_path.is_empty(),
             node_timeout: Duration::from_millis(startup.config.cluster.cluster_node_timeout),
             has_login: has_login(&startup),
-            has_preset: added.preset.preset != Preset::None,
+            has_preset: startup.config.preset.preset != Preset::None,
             signal_for_all: signal_for_all(&startup),
             metrics_offset: None,
             sentinel_offset: None,
@@ -166,7 +166,7 @@ fn add_tls(lines: &mut Vec<u8>, certificates: &Certificates) -> io::Result<()> {
     Ok(())
 }
 
-fn load(folder: &Path, lines: &[u8]) -> Result<(Startup, Added), String> {
+fn load(folder: &Path, lines: &[u8]) -> Result<Startup, String> {
     let sources = Sources {
         reads_stdin: true,
         ..Sources::default()
@@ -178,7 +178,7 @@ fn load(folder: &Path, lines: &[u8]) -> Result<(Startup, Added), String> {
         is_command: &|_| true,
         check_user: &|_| Ok(()),
     };
-    file::load_all(&sources, &mut around).map_err(|error| match error {
+    file::load(&sources, &mut around).map_err(|error| match error {
         // Only the name: the rest of the line may be a password.
         file::ConfigError::Line { line, reason, .. } => {
             let line = String::from_utf8_lossy(&line);

@@ -9,7 +9,7 @@ use super::command::Move;
 use super::users;
 use crate::outcome::Failure;
 use crate::peer::Peer;
-use eagle_base::config::{Settings, directive};
+use eagle_base::config::{Config, directive};
 use eagle_core::text::integer::parse_u64;
 use eagle_metrics::successor::{self, COMPARED, Rejects};
 
@@ -33,7 +33,7 @@ pub fn rejections(
     let clients = before.min(info.number("connected_clients"));
     found.extend(successor::lacks_room(&name, after, clients));
     let in_cluster = info.is_cluster() && new.info()?.is_cluster();
-    let defaults = Settings::default();
+    let defaults = Config::default();
     for (directive, effect, rejects) in COMPARED {
         if directive.starts_with("cluster-") && !in_cluster {
             continue;

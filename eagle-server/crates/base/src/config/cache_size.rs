@@ -15,7 +15,6 @@ const MAXMEMORY_MIN: u64 = 4 << 20;
 
 /// The size of a cache, and the resource that limits it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CacheSize {
     pub maxmemory: u64,
     /// The name of the limiting resource, for messages.

@@ -5,7 +5,6 @@
 //! two dashes; later arguments that start with two dashes begin the next option. Only `--save` may have no value.
 //! `--name=value` means `--name value`. Administrative subcommands are parsed elsewhere.
 
-use super::Imitated;
 use super::kind::choice;
 use super::{Dialect, Product};
 use eagle_core::text::split_args::{quote_into, split_args};
@@ -116,11 +115,7 @@ impl Sources {
     }
 
     /// The dialect that the defaults and the options name. No file is read for it.
-    pub fn dialect(&self) -> Dialect {
-        self.imitated().view()
-    }
-
-    fn imitated(&self) -> Imitated {
+    fn dialect(&self) -> Dialect {
         let lines = [&self.defaults, &self.options].map(|text| text.split(|byte| *byte == b'\n'));
         let mut named =
             lines
@@ -130,7 +125,7 @@ impl Sources {
                     [name, value] if name.eq_ignore_ascii_case(b"dialect") => choice(value).ok(),
                     _ => None,
                 });
-        named.next_back().unwrap_or(Imitated::Redis70)
+        named.next_back().unwrap_or(Dialect::Redis70)
     }
 }
 
@@ -143,27 +138,13 @@ fn name_and_value(option: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 /// The output of `--version`. The first line has the format of Redis, because installation scripts and test
-/// frameworks read the version after `v=`.
-pub fn version_text() -> String {
-    version_text_of(Dialect::Redis70)
-}
-
-/// The output of `--version` for a server in this dialect.
-pub fn version_text_of(dialect: Dialect) -> String {
-    version_text_as(dialect.manners().product)
-}
-
-/// The output of `--version` for the dialect that the defaults and the options name.
-pub fn version_text_for(sources: &Sources) -> String {
-    version_text_as(sources.imitated().differences().product)
-}
-
-fn version_text_as(product: Product) -> String {
+/// frameworks read the version after `v=`. It is that of the dialect that the defaults and the options name.
+pub fn version_text(sources: &Sources) -> String {
     let Product {
         title,
         version: theirs,
         ..
-    } = product;
+    } = sources.dialect().differences().product;
     let version = env!("CARGO_PKG_VERSION");
     let commit = crate::build::commit();
     let bits = usize::BITS;
@@ -280,7 +261,7 @@ mod tests {
 
     #[test]
     fn the_version_is_where_scripts_look_for_it() {
-        let text = version_text();
+        let text = version_text(&Sources::default());
         let version = text
             .split_whitespace()
             .nth(2)

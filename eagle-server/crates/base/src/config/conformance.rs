@@ -29,11 +29,11 @@ fn names_and_defaults_are_those_of_7_0_15() {
         .map(|pair| (pair[0].text(), pair[1].text()))
         .collect();
     let config = Config::default();
-    let ours: BTreeMap<String, String> = matching(&[b"*"], config.manners())
+    let ours: BTreeMap<String, String> = matching(&[b"*"], config.dialect())
         .into_iter()
         .filter(|(_, directive)| !directive.flags.has(Flags::OWN))
         .map(|(name, directive)| {
-            let value = String::from_utf8(directive.show(&config)).expect("defaults are text");
+            let value = String::from_utf8(config.show(directive)).expect("defaults are text");
             (String::from_utf8(name).expect("names are text"), value)
         })
         .collect();
@@ -46,7 +46,7 @@ fn names_and_defaults_are_those_of_7_0_15() {
     }
     for directive in of_7_0().filter(|d| d.flags.has(Flags::HIDDEN)) {
         let reply = server.call(&["CONFIG", "GET", directive.name]);
-        let value = String::from_utf8(directive.show(&config)).expect("defaults are text");
+        let value = String::from_utf8(config.show(directive)).expect("defaults are text");
         assert_eq!(
             reply.items()[1].text(),
             value,
@@ -86,7 +86,7 @@ fn config_set_accepts_and_refuses_what_7_0_15_does() {
         };
         let their_value = server.call(&["CONFIG", "GET", name]).items()[1].text();
         let directive = find(name.as_bytes()).expect("only known names are compared");
-        let our_value = String::from_utf8_lossy(&directive.show(&live.load())).into_owned();
+        let our_value = String::from_utf8_lossy(&live.load().show(directive)).into_owned();
         if (&ours, &our_value) != (&theirs, &their_value) {
             differences.push(format!(
                 "{name} {value:?}: {ours} [{our_value}], not {theirs} [{their_value}]"

@@ -2,13 +2,10 @@
 //!
 //! Every dialect has all commands, options and bug fixes of any of these servers. The table holds only conflicts: the
 //! same request with different replies. A handler reads a row of [`Differences`], and never checks which dialect is active.
-//! A new row is one line at the end of this file.
-//!
-//! A [`Config`](super::Config) cannot tell Redis 8.8 from 8.0. So a row in which these two differ must be read from
-//! [`Differences::served_by`].
+//! A new row is one line in the table at the end of this file.
 //!
 //! No row may reject a write from a primary or an append-only file, or change its effect: a server of any dialect may
-//! have accepted that write. A handler that rejects a request because of a row first checks `Session::is_primary`.
+//! have accepted that write. A handler that rejects a request because of a row first checks `Origin::has_run_before`.
 
 use super::kind::choices;
 use eagle_core::resp::Syntax;
@@ -17,19 +14,10 @@ use eagle_protocol::Family;
 
 choices! {
     /// The server whose replies EagleDB imitates.
-    pub enum Imitated {
-        Redis70 = "redis-7.0",
-        Redis80 = "redis-8.0",
-        Redis88 = "redis-8.8",
-        Valkey91 = "valkey-9.1",
-    }
-}
-
-choices! {
-    /// A view of the directive `dialect`, in which `redis-8.8` is `redis-8.0`.
     pub enum Dialect {
         Redis70 = "redis-7.0",
         Redis80 = "redis-8.0",
+        Redis88 = "redis-8.8",
         Valkey91 = "valkey-9.1",
     }
 }
@@ -90,93 +78,26 @@ const VALKEY_DEFAULTS: &[(&str, &str)] = &[
 /// with `, redis_8_8 value`.
 macro_rules! differences {
     (@first $value:expr $(, $other:expr)?) => { $value };
-    (
-        $($(#[$old_doc:meta])* $old:ident: $old_type:ty = [$old70:expr, $old80:expr, $old91:expr $(,)?] $(, redis_8_8 $old88:expr)?;)+
-        @end_of_manners
-        $($(#[$doc:meta])* $name:ident: $type:ty = [$redis70:expr, $redis80:expr, $valkey91:expr $(,)?] $(, redis_8_8 $redis88:expr)?;)+
-    ) => {
-        /// A view of the first rows of a dialect's column. It is released, so it cannot grow.
+    ($($(#[$doc:meta])* $name:ident: $type:ty = [$redis70:expr, $redis80:expr, $valkey91:expr $(,)?] $(, redis_8_8 $redis88:expr)?;)+) => {
+        /// One dialect's column of the table.
         #[derive(Debug)]
-        pub struct Manners { $($(#[$old_doc])* pub $old: $old_type,)+ }
-
-        /// One dialect's column of the table, with all rows.
-        #[derive(Debug)]
-        pub struct Differences { manners: Manners, $($(#[$doc])* pub $name: $type,)+ }
+        pub struct Differences { $($(#[$doc])* pub $name: $type,)+ }
 
         /// In the order of [`Dialect`].
-        pub(crate) static COLUMNS: [Differences; 3] = [
-            Differences { manners: Manners { $($old: $old70,)+ }, $($name: $redis70,)+ },
-            Differences { manners: Manners { $($old: $old80,)+ }, $($name: $redis80,)+ },
-            Differences { manners: Manners { $($old: $old91,)+ }, $($name: $valkey91,)+ },
+        static COLUMNS: [Differences; 4] = [
+            Differences { $($name: $redis70,)+ },
+            Differences { $($name: $redis80,)+ },
+            Differences { $($name: differences!(@first $($redis88,)? $redis80),)+ },
+            Differences { $($name: $valkey91,)+ },
         ];
-
-        static REDIS_8_8: Differences = Differences {
-            manners: Manners { $($old: differences!(@first $($old88,)? $old80),)+ },
-            $($name: differences!(@first $($redis88,)? $redis80),)+
-        };
     };
 }
 
-impl Differences {
-    /// The column of the dialect that a server runs in.
-    #[inline]
-    pub fn served_by(config: &super::Live) -> &'static Differences {
-        config.dialect
-    }
-
-    /// The same, except that Redis 8.0 stands for 8.8.
-    #[inline]
-    pub fn of(config: &super::Config) -> &'static Differences {
-        Differences::column(config.process.dialect)
-    }
-
-    #[inline]
-    pub fn column(dialect: Dialect) -> &'static Differences {
-        &COLUMNS[dialect as usize]
-    }
-
-    /// The name and version that the server reports. With `extended-redis-compatibility`, the name is Redis in every
-    /// dialect.
-    pub fn product_in(&self, config: &super::Config) -> Product {
-        match config.process.extended_redis_compatibility {
-            true => Product::redis(self.redis_version),
-            false => self.product,
-        }
-    }
-}
-
-impl Imitated {
-    /// The nearest value that the released enumeration has.
-    pub fn view(self) -> Dialect {
-        match self {
-            Imitated::Redis70 => Dialect::Redis70,
-            Imitated::Redis80 | Imitated::Redis88 => Dialect::Redis80,
-            Imitated::Valkey91 => Dialect::Valkey91,
-        }
-    }
-
-    pub fn differences(self) -> &'static Differences {
-        match self {
-            Imitated::Redis88 => &REDIS_8_8,
-            other => Differences::column(other.view()),
-        }
-    }
-}
-
-impl std::ops::Deref for Differences {
-    type Target = Manners;
-
-    #[inline]
-    fn deref(&self) -> &Manners {
-        &self.manners
-    }
-}
-
 impl Dialect {
-    /// The view of this dialect's column.
+    /// This dialect's column of the table.
     #[inline]
-    pub fn manners(self) -> &'static Manners {
-        Differences::column(self)
+    pub fn differences(self) -> &'static Differences {
+        &COLUMNS[self as usize]
     }
 }
 
@@ -465,9 +386,6 @@ differences! {
     keyslot_without_cluster: bool = [false, false, true];
     /// CLUSTER SHARDS has the `id` of each shard.
     names_shards: bool = [false, false, true];
-
-    @end_of_manners
-
     /// CLUSTER SHARDS lists a replaced primary in the shard of its successor.
     groups_by_shard_id: bool = [false, true, true];
     /// CLUSTER SLOTS and SHARDS show availability zones.

@@ -8,9 +8,8 @@ use std::sync::LazyLock;
 
 use hashbrown::HashMap;
 
-use super::elsewhere;
 use super::kind::{Line, Reject, ValueSyntax};
-use super::{Config, Settings};
+use super::{Config, elsewhere};
 
 /// One directive of the configuration.
 pub struct Directive {
@@ -20,16 +19,9 @@ pub struct Directive {
     pub aliases: &'static [&'static str],
     /// Its properties.
     pub flags: Flags,
-    pub(super) place: Place,
+    pub(super) field: &'static dyn Access,
     /// The directive's doc comment, with its lines joined. Each line begins with a space.
     pub(super) comment: &'static str,
-}
-
-/// Where the value of a directive is kept.
-#[derive(Clone, Copy)]
-pub(super) enum Place {
-    Config(&'static dyn Access<Config>),
-    Added(&'static dyn Access<Settings>),
 }
 
 /// Properties of a directive.
@@ -73,33 +65,18 @@ impl Flags {
 impl Directive {
     /// Whether the directive takes several arguments.
     pub fn is_many(&self) -> bool {
-        match self.place {
-            Place::Config(field) => field.is_many(),
-            Place::Added(field) => field.is_many(),
-        }
+        self.field.is_many()
+    }
+
+    /// The description that the manual prints.
+    pub fn meaning(&self) -> &'static str {
+        self.comment.trim_start()
     }
 }
 
 /// All directives, in the order of the topics.
 pub fn all() -> impl Iterator<Item = &'static Directive> {
-    static ROWS: LazyLock<Vec<&Directive>> = LazyLock::new(|| {
-        let mut all = Vec::new();
-        for (in_config, added) in super::topic::ALL {
-            let of_name = |rows: &'static [Directive], name| rows.iter().find(|it| it.name == name);
-            let replaced = |row: &'static Directive| of_name(added, row.name).unwrap_or(row);
-            let is_new = |row: &&Directive| of_name(in_config, row.name).is_none();
-            all.extend(in_config.iter().map(replaced));
-            all.extend(added.iter().filter(is_new));
-        }
-        all
-    });
-    ROWS.iter().copied()
-}
-
-/// Returns the description of a directive that the manual prints.
-#[doc(hidden)]
-pub fn meaning(directive: &Directive) -> &'static str {
-    directive.comment.trim_start()
+    super::topic::ALL.iter().copied().flatten()
 }
 
 /// The directive with this name or alias, ignoring case.
@@ -118,81 +95,88 @@ pub fn find(name: &[u8]) -> Option<&'static Directive> {
     BY_NAME.get(name.to_ascii_lowercase().as_slice()).copied()
 }
 
-/// Access from a directive to its field in the values `V`.
-pub(super) trait Access<V>: Sync {
+/// Access from a directive to its field in a [`Config`].
+pub(super) trait Access: Sync {
     fn is_many(&self) -> bool;
-    fn assign(&self, values: &mut V, words: &[&[u8]]) -> Result<(), Reject>;
-    fn append(&self, values: &mut V, words: &[&[u8]]) -> Result<(), Reject>;
-    fn show(&self, values: &V) -> Vec<u8>;
-    fn lines(&self, values: &V, default: &V) -> Vec<Line>;
-    fn is_same(&self, one: &V, other: &V) -> bool;
+    fn assign(&self, config: &mut Config, words: &[&[u8]]) -> Result<(), Reject>;
+    fn append(&self, config: &mut Config, words: &[&[u8]]) -> Result<(), Reject>;
+    fn show(&self, config: &Config) -> Vec<u8>;
+    fn lines(&self, config: &Config, default: &Config) -> Vec<Line>;
+    fn is_same(&self, one: &Config, other: &Config) -> bool;
 }
 
-/// A field of `V` and the kind of its value.
-pub(super) struct Field<V, T: 'static, K> {
-    pub get: fn(&V) -> &T,
-    pub get_mut: fn(&mut V) -> &mut T,
+/// A field of [`Config`] and the kind of its value.
+pub(super) struct Field<T: 'static, K> {
+    pub get: fn(&Config) -> &T,
+    pub get_mut: fn(&mut Config) -> &mut T,
     pub kind: K,
 }
 
-impl<V, T: PartialEq, K: ValueSyntax<T>> Access<V> for Field<V, T, K> {
+impl<T: PartialEq, K: ValueSyntax<T>> Access for Field<T, K> {
     fn is_many(&self) -> bool {
         self.kind.is_many()
     }
 
-    fn assign(&self, values: &mut V, words: &[&[u8]]) -> Result<(), Reject> {
-        let value = self.kind.read(words, (self.get)(values))?;
-        *(self.get_mut)(values) = value;
+    fn assign(&self, config: &mut Config, words: &[&[u8]]) -> Result<(), Reject> {
+        let value = self.kind.read(words, (self.get)(config))?;
+        *(self.get_mut)(config) = value;
         Ok(())
     }
 
-    fn append(&self, values: &mut V, words: &[&[u8]]) -> Result<(), Reject> {
-        let value = self.kind.append(words, (self.get)(values))?;
-        *(self.get_mut)(values) = value;
+    fn append(&self, config: &mut Config, words: &[&[u8]]) -> Result<(), Reject> {
+        let value = self.kind.append(words, (self.get)(config))?;
+        *(self.get_mut)(config) = value;
         Ok(())
     }
 
-    fn show(&self, values: &V) -> Vec<u8> {
-        self.kind.show((self.get)(values))
+    fn show(&self, config: &Config) -> Vec<u8> {
+        self.kind.show((self.get)(config))
     }
 
-    fn lines(&self, values: &V, default: &V) -> Vec<Line> {
-        self.kind.lines((self.get)(values), (self.get)(default))
+    fn lines(&self, config: &Config, default: &Config) -> Vec<Line> {
+        self.kind.lines((self.get)(config), (self.get)(default))
     }
 
-    fn is_same(&self, one: &V, other: &V) -> bool {
+    fn is_same(&self, one: &Config, other: &Config) -> bool {
         (self.get)(one) == (self.get)(other)
+    }
+}
+
+impl Config {
+    /// Parses `words` as the value of a directive. After an error, nothing has changed.
+    pub fn assign(&mut self, directive: &Directive, words: &[&[u8]]) -> Result<(), Reject> {
+        directive.field.assign(self, words)
+    }
+
+    /// Parses `words` from another line, and adds them to the value of a directive.
+    pub fn append(&mut self, directive: &Directive, words: &[&[u8]]) -> Result<(), Reject> {
+        directive.field.append(self, words)
+    }
+
+    /// The value of a directive as CONFIG GET shows it.
+    pub fn show(&self, directive: &Directive) -> Vec<u8> {
+        directive.field.show(self)
+    }
+
+    /// The lines that CONFIG REWRITE writes for a directive, without the name.
+    pub fn lines(&self, directive: &Directive, default: &Config) -> Vec<Line> {
+        directive.field.lines(self, default)
+    }
+
+    /// Whether `other` has the same value for a directive.
+    pub fn is_same(&self, directive: &Directive, other: &Config) -> bool {
+        directive.field.is_same(self, other)
     }
 }
 
 /// Declares one topic: a struct of typed values, its defaults, and its rows of the directive table.
 ///
 /// Each entry reads `field: Type = default, "name" | "alias", kind, FLAG, ...;`.
-///
-/// The entries before `@end_of_config` are fields of the released [`Config`], and all others are fields of [`Added`](super::Added).
-/// A directive stands in both parts if its released type lacks a value. Then `released.rs` keeps the first field as a view.
 macro_rules! topic {
     (
         $(#[$meta:meta])* $topic:ident at $path:ident;
-        $($(#[doc = $doc:literal])* $field:ident: $type:ty = $default:expr, $($name:literal)|+, $kind:expr $(, $flag:ident)*;)+
-        @end_of_config $($entries:tt)*
-    ) => {
-        topic! {
-            @in Config, CONFIG_ROWS, $crate::config::Config, ($path), $(#[$meta])* $topic;
-            $($(#[doc = $doc])* $field: $type = $default, $($name)|+, $kind $(, $flag)*;)+
-        }
-        topic! { @in Added, ROWS, $crate::config::Settings, (added.$path), Added; $($entries)* }
-    };
-    ($(#[$meta:meta])* $topic:ident at $path:ident; $($entries:tt)+) => {
-        topic! { @in Added, ROWS, $crate::config::Settings, (added.$path), $(#[$meta])* $topic; $($entries)+ }
-        pub(super) type Added = $topic;
-        pub(super) static CONFIG_ROWS: &[$crate::config::directive::Directive] = &[];
-    };
-    (@field $values:ident, ($($path:tt)+), $field:ident) => { $values.$($path)+.$field };
-    (
-        @in $place:ident, $rows:ident, $values:ty, $path:tt, $(#[$meta:meta])* $topic:ident;
         $($(#[doc = $doc:literal])* $field:ident: $type:ty = $default:expr,
-            $name:literal $(| $alias:literal)*, $kind:expr $(, $flag:ident)*;)*
+            $name:literal $(| $alias:literal)*, $kind:expr $(, $flag:ident)*;)+
     ) => {
         $(#[$meta])*
         #[derive(Clone, Debug, PartialEq)]
@@ -205,18 +189,18 @@ macro_rules! topic {
         }
 
         /// This topic's rows of the directive table.
-        pub(super) static $rows: &[$crate::config::directive::Directive] = &[$(
+        pub(super) static ROWS: &[$crate::config::directive::Directive] = &[$(
             $crate::config::directive::Directive {
                 name: $name,
                 comment: concat!($($doc),*),
                 aliases: &[$($alias),*],
                 flags: $crate::config::directive::Flags::NONE
                     $(.with($crate::config::directive::Flags::$flag))*,
-                place: $crate::config::directive::Place::$place(&$crate::config::directive::Field::<$values, _, _> {
-                    get: |values| &$crate::config::directive::topic!(@field values, $path, $field),
-                    get_mut: |values| &mut $crate::config::directive::topic!(@field values, $path, $field),
+                field: &$crate::config::directive::Field {
+                    get: |config| &config.$path.$field,
+                    get_mut: |config| &mut config.$path.$field,
                     kind: $kind,
-                }),
+                },
             },
         )*];
     };
@@ -243,7 +227,7 @@ mod tests {
     /// Tools save what CONFIG GET shows and set it again later. That must not change anything.
     #[test]
     fn every_directive_takes_the_value_it_shows() {
-        let config = Settings::from(Config::started_in("/"));
+        let config = Config::started_in("/");
         for directive in all() {
             let shown = config.show(directive);
             let words: Vec<&[u8]> = match directive.is_many() {
@@ -266,7 +250,7 @@ mod tests {
 
     #[test]
     fn a_refused_value_leaves_the_old_one() {
-        let config = Settings::from(Config::started_in("/"));
+        let config = Config::started_in("/");
         for directive in all().filter(|d| d.name != "replicaof") {
             let mut again = config.clone();
             if again

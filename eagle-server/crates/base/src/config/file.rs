@@ -18,6 +18,7 @@ use eagle_core::text::misleading::Misleading;
 use eagle_core::text::plain::plain;
 use eagle_core::text::split_args::split_args;
 
+use super::Config;
 use super::command_line::Sources;
 use super::directive::{Directive, Flags, find};
 use super::elsewhere::{self, Later};
@@ -25,7 +26,6 @@ use super::kind::Reject;
 use super::special::os_error_text;
 use super::texts::{ROLE, Text, Texts};
 use super::topic::pool_beside;
-use super::{Added, Config, Settings};
 
 /// The largest configuration accepted, far above any real one. It protects the memory if a device or a data file is
 /// named by mistake.
@@ -33,7 +33,7 @@ pub const TEXT_BYTES_MAX: u64 = 64 << 20;
 /// How deep files may include each other.
 const INCLUDE_DEPTH_MAX: usize = 16;
 
-/// The line number of every option. [`ConfigError`] is released, and cannot get a variant for them.
+/// The line number of every option.
 const ON_COMMAND_LINE: usize = 0;
 
 const NO_SENTINEL: &str = "EagleDB is no sentinel. Run redis-sentinel or valkey-sentinel with this configuration: they \
@@ -68,6 +68,8 @@ pub struct Startup {
     pub inert: Vec<&'static str>,
     /// Warnings about lines that were accepted, but probably do not say what was meant.
     pub doubts: Vec<String>,
+    /// The digests of all texts that were read.
+    pub texts: Texts,
 }
 
 /// Why the server cannot start. `Display` gives Redis's text.
@@ -119,24 +121,8 @@ impl fmt::Display for ConfigError {
 
 impl std::error::Error for ConfigError {}
 
-/// Reads the configuration from `sources`. Directives without a field in [`Config`] are only checked.
+/// Reads the configuration from `sources`.
 pub fn load(sources: &Sources, around: &mut Surroundings<'_>) -> Result<Startup, ConfigError> {
-    load_all(sources, around).map(|(startup, _)| startup)
-}
-
-/// Reads the configuration from `sources`, with the added directives.
-pub fn load_all(
-    sources: &Sources,
-    around: &mut Surroundings<'_>,
-) -> Result<(Startup, Added), ConfigError> {
-    load_with_texts(sources, around).map(|(startup, added, _)| (startup, added))
-}
-
-/// As [`load_all`], with digests of all texts that were read.
-pub fn load_with_texts(
-    sources: &Sources,
-    around: &mut Surroundings<'_>,
-) -> Result<(Startup, Added, Texts), ConfigError> {
     let mut texts = Texts::default();
     let mut text = Vec::new();
     let mut file = None;
@@ -164,17 +150,16 @@ pub fn load_with_texts(
     ]);
     let mut loader = Loader {
         startup: Startup {
-            config: Config::default(),
+            config: Config::started_in(around.dir),
             file,
             users: Vec::new(),
             renames: Vec::new(),
             inert: Vec::new(),
             doubts: Vec::new(),
+            texts,
         },
-        settings: Config::started_in(around.dir).into(),
         accumulated: Vec::new(),
         named: Vec::new(),
-        texts,
         user_names: HashSet::new(),
         depth: 0,
         around,
@@ -184,39 +169,32 @@ pub fn load_with_texts(
     loader.read_text(&text, 1..)?;
     loader.read_text(&sources.options, std::iter::repeat(ON_COMMAND_LINE))?;
     let Loader {
-        mut startup,
-        named,
-        mut settings,
-        texts,
-        ..
+        mut startup, named, ..
     } = loader;
+    let config = &mut startup.config;
     // Repeat until nothing changes, because one default may imply another. For example, a cluster implies a bus secret, and that secret
     // implies that the nodes share their users and settings.
-    let mut given = Settings::default();
-    while given != settings {
-        given = settings.clone();
-        settings.take_implied(&given, |name| !named.contains(&name));
+    let mut given = Config::default();
+    while given != *config {
+        given = config.clone();
+        config.take_implied(&given, |name| !named.contains(&name));
     }
-    super::topic::sentinel::check(&settings).map_err(|lack| ConfigError::Whole(lack.into()))?;
-    super::topic::bus_secret::check_protection(&settings).map_err(ConfigError::Whole)?;
-    startup.config = settings.config;
+    super::topic::sentinel::check(config).map_err(|lack| ConfigError::Whole(lack.into()))?;
+    super::topic::bus_secret::check_protection(config).map_err(ConfigError::Whole)?;
     if !named.contains(&"pool-path") {
-        startup.config.pool.pool_path = pool_beside(&startup.config.persistence.dbfilename);
+        config.pool.pool_path = pool_beside(&config.persistence.dbfilename);
     }
-    startup.config.settle();
-    check_whole(&startup.config)?;
-    Ok((startup, settings.added, texts))
+    config.settle();
+    check_whole(config)?;
+    Ok(startup)
 }
 
 struct Loader<'a, 'b> {
-    /// Gets its `config` from `settings` in the end.
     startup: Startup,
-    settings: Settings,
     /// Directives that were read and whose further lines add up.
     accumulated: Vec<&'static str>,
     /// The directives for which there was a line.
     named: Vec<&'static str>,
-    texts: Texts,
     user_names: HashSet<Vec<u8>>,
     depth: usize,
     around: &'a Surroundings<'b>,
@@ -326,7 +304,7 @@ impl Loader<'_, '_> {
         if !self.named.contains(&directive.name) {
             self.named.push(directive.name);
         }
-        let settings = &mut self.settings;
+        let settings = &mut self.startup.config;
         if directive.flags.has(Flags::ACCUMULATES) {
             if !self.accumulated.contains(&directive.name) {
                 self.accumulated.push(directive.name);
@@ -336,7 +314,7 @@ impl Loader<'_, '_> {
         }
         settings.assign(directive, &words)?;
         if directive.flags.has(Flags::INERT) {
-            let is_default = settings.is_same(directive, &Settings::default());
+            let is_default = settings.is_same(directive, &Config::default());
             self.set_inert(directive.name, is_default);
         }
         Ok(())
@@ -348,8 +326,13 @@ impl Loader<'_, '_> {
         }
         let pattern = std::str::from_utf8(pattern)
             .map_err(|_| Reject::from("argument must be valid UTF-8"))?;
-        let dir = PathBuf::from(&self.settings.config.process.dir);
-        let text = read_matching(&dir, pattern, &dir.join(pattern), &mut self.texts.others)?;
+        let dir = PathBuf::from(&self.startup.config.process.dir);
+        let text = read_matching(
+            &dir,
+            pattern,
+            &dir.join(pattern),
+            &mut self.startup.texts.others,
+        )?;
         self.depth += 1;
         let outcome = self.read_text(&text, 1..);
         self.depth -= 1;

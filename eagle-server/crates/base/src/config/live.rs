@@ -20,9 +20,9 @@ use parking_lot::{Mutex, RwLock};
 use super::directive::{Directive, Flags, all, find};
 use super::elsewhere::later_names;
 use super::kind::Reject;
-use super::rewrite::rewrite_all;
+use super::rewrite::rewrite;
 use super::texts::Texts;
-use super::{Added, Config, Differences, Manners, Settings};
+use super::{Config, Differences};
 use crate::shared::{Copied, Shared};
 
 /// A change that is about to be published.
@@ -46,16 +46,8 @@ impl Change<'_> {
     }
 }
 
-/// A change that is about to be published, with the added directives. The fields are those of [`Change`].
-pub struct AddedChange<'a> {
-    pub old: &'a Settings,
-    pub new: &'a mut Settings,
-    pub directives: &'a [&'static Directive],
-    pub is_undo: bool,
-}
-
 /// Acts on a change, or refuses it with a reason.
-type Act = dyn Fn(&mut AddedChange<'_>) -> Result<(), Reject> + Send + Sync;
+type Act = dyn Fn(&mut Change<'_>) -> Result<(), Reject> + Send + Sync;
 
 struct Hook {
     names: &'static [&'static str],
@@ -115,39 +107,30 @@ pub type Snapshot = Copied<Config>;
 /// The configuration of a running server.
 pub struct Live {
     current: Shared<Config>,
-    /// Published just before `current`.
-    added: Shared<Added>,
     /// The directive `dialect` is immutable.
-    pub(super) dialect: &'static Differences,
+    dialect: &'static Differences,
     writing: Mutex<()>,
     hooks: RwLock<Vec<Hook>>,
 }
 
 impl Live {
     pub fn new(config: Config) -> Live {
-        Live::with_added(config, Added::default())
-    }
-
-    /// As [`Live::new`], with values for the directives that have no field in `config`.
-    pub fn with_added(config: Config, added: Added) -> Live {
-        let Settings { config, added } = Settings::new(config, added);
         Live {
+            dialect: config.dialect(),
             current: Shared::new(config.derive()),
-            dialect: added.process.dialect.differences(),
-            added: Shared::new(added),
             writing: Mutex::new(()),
             hooks: RwLock::new(Vec::new()),
         }
     }
 
-    /// Updates `file` with the present values; see [`rewrite()`](super::rewrite::rewrite).
-    pub fn rewrite(&self, file: &Path, users: &[Vec<u8>], forces_all: bool) -> io::Result<()> {
-        self.rewrite_among(&mut Texts::default(), file, [&[], users], forces_all)
+    /// The differences of the server's dialect. Cheaper than reading them from the present values.
+    #[inline]
+    pub fn dialect(&self) -> &'static Differences {
+        self.dialect
     }
 
-    /// As [`Live::rewrite`]. `texts` describes the whole configuration, and gets the new main file.
-    #[doc(hidden)]
-    pub fn rewrite_among(
+    /// CONFIG REWRITE: updates `file` with the present values. `texts` describes the whole configuration, and gets the new main file.
+    pub fn rewrite(
         &self,
         texts: &mut Texts,
         file: &Path,
@@ -155,7 +138,7 @@ impl Live {
         forces_all: bool,
     ) -> io::Result<()> {
         let _writing = self.writing.lock();
-        rewrite_all(file, &self.settings(), roles_and_users, forces_all, texts)
+        rewrite(file, &self.load(), roles_and_users, forces_all, texts)
     }
 
     /// The present values. Cheap; keep the result for one command, not for the life of a connection.
@@ -173,17 +156,6 @@ impl Live {
         self.current.load_full()
     }
 
-    /// The present values of the directives that have no field in [`Config`].
-    pub fn added(&self) -> &Shared<Added> {
-        &self.added
-    }
-
-    /// A copy of the present values of all directives.
-    pub fn settings(&self) -> Settings {
-        let config = Config::clone(&self.current.load());
-        Settings::new(config, Added::clone(&self.added.load()))
-    }
-
     fn publish(&self, new: Config) {
         self.current.store(new.derive());
     }
@@ -194,22 +166,6 @@ impl Live {
         &self,
         names: &'static [&'static str],
         act: impl Fn(&mut Change<'_>) -> Result<(), Reject> + Send + Sync + 'static,
-    ) {
-        self.on_apply_added(names, move |change| {
-            act(&mut Change {
-                old: &change.old.config,
-                new: &mut change.new.config,
-                directives: change.directives,
-                is_undo: change.is_undo,
-            })
-        });
-    }
-
-    /// As [`Live::on_apply`], for a hook that needs directives without a field in [`Config`].
-    pub fn on_apply_added(
-        &self,
-        names: &'static [&'static str],
-        act: impl Fn(&mut AddedChange<'_>) -> Result<(), Reject> + Send + Sync + 'static,
     ) {
         debug_assert!(
             names
@@ -225,9 +181,9 @@ impl Live {
     /// CONFIG SET: sets all directives or none.
     pub fn set_many(&self, pairs: &[(&[u8], &[u8])], caller: Caller) -> Result<(), SetError> {
         let _writing = self.writing.lock();
-        let old = self.settings();
+        let old = self.snapshot();
         let directives = admissible(pairs, caller, &old)?;
-        let mut new = old.clone();
+        let mut new = Config::clone(&old);
         for (directive, (name, value)) in directives.iter().zip(pairs) {
             let words = if directive.is_many() {
                 words_of(value)
@@ -237,7 +193,7 @@ impl Live {
             new.assign(directive, &words)
                 .map_err(|reason| refusal(name, reason))?;
         }
-        new.config.settle();
+        new.settle();
         if let Some((name, _)) = pairs.first() {
             super::topic::bus_secret::check_protection(&new)
                 .map_err(|reason| refusal(name, reason))?;
@@ -255,8 +211,7 @@ impl Live {
                 directive.name
             );
         }
-        self.added.store(new.added);
-        self.publish(new.config);
+        self.publish(new);
         Ok(())
     }
 
@@ -288,8 +243,8 @@ impl Live {
     /// Runs the hooks for the directives of the change. If one refuses, also returns its first directive.
     fn run_hooks(
         &self,
-        old: &Settings,
-        new: &mut Settings,
+        old: &Config,
+        new: &mut Config,
         directives: &[&'static Directive],
     ) -> Result<(), (&'static str, Reject)> {
         let hooks = self.hooks.read();
@@ -304,7 +259,7 @@ impl Live {
             .filter_map(|hook| Some((hook, cause(hook)?)))
             .collect();
         for (index, (hook, cause)) in concerned.iter().enumerate() {
-            let Err(reason) = (hook.act)(&mut AddedChange {
+            let Err(reason) = (hook.act)(&mut Change {
                 old,
                 new,
                 directives,
@@ -314,7 +269,7 @@ impl Live {
             };
             let mut back = old.clone();
             for (hook, _) in concerned[..index].iter().rev() {
-                let mut change = AddedChange {
+                let mut change = Change {
                     old: new,
                     new: &mut back,
                     directives,
@@ -334,7 +289,7 @@ impl Live {
 fn admissible(
     pairs: &[(&[u8], &[u8])],
     caller: Caller,
-    current: &Settings,
+    current: &Config,
 ) -> Result<Vec<&'static Directive>, SetError> {
     let mut directives: Vec<&'static Directive> = Vec::with_capacity(pairs.len());
     for (name, value) in pairs {
@@ -347,7 +302,7 @@ fn admissible(
         // immutable, so setting the same value is allowed. The same holds for tools written for later versions, in
         // which some inert directives can be set.
         let is_inert =
-            directive.flags.has(Flags::INERT) && current.config.manners().lists_later_directives;
+            directive.flags.has(Flags::INERT) && current.dialect().lists_later_directives;
         let is_unexpected =
             directive.flags.has(Flags::OWN) || directive.flags.has(Flags::LATER) || is_inert;
         let changes_nothing = is_unexpected && current.show(directive) == *value;
@@ -390,8 +345,8 @@ fn words_of(value: &[u8]) -> Vec<&[u8]> {
 ///
 /// A pattern without wildcards is a name. It also finds hidden directives, and is listed as the client wrote it. An
 /// alias is matched and listed separately.
-pub fn matching(patterns: &[&[u8]], manners: &Manners) -> Vec<(Vec<u8>, &'static Directive)> {
-    let lists_later = manners.lists_later_directives;
+pub fn matching(patterns: &[&[u8]], dialect: &Differences) -> Vec<(Vec<u8>, &'static Directive)> {
+    let lists_later = dialect.lists_later_directives;
     let is_listed =
         |flags: Flags| !flags.has(Flags::HIDDEN) && (lists_later || !flags.has(Flags::LATER));
     let mut found: Vec<(Vec<u8>, &'static Directive)> = Vec::new();
@@ -423,7 +378,7 @@ pub fn matching(patterns: &[&[u8]], manners: &Manners) -> Vec<(Vec<u8>, &'static
             }
         }
     }
-    if manners.sorts_directives {
+    if dialect.sorts_directives {
         found.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
     }
     found
@@ -522,7 +477,7 @@ mod tests {
     fn get_lists_aliases_and_hides_what_is_hidden() {
         let names = |patterns: &[&str]| -> Vec<String> {
             let patterns: Vec<&[u8]> = patterns.iter().map(|pattern| pattern.as_bytes()).collect();
-            let found = matching(&patterns, Config::default().manners()).into_iter();
+            let found = matching(&patterns, Config::default().dialect()).into_iter();
             found
                 .map(|(name, _)| String::from_utf8(name).unwrap())
                 .collect()

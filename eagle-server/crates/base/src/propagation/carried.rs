@@ -65,7 +65,6 @@ impl Carried {
     }
 
     /// Adds the bytes of the next request, which has run in the same transaction.
-    #[doc(hidden)]
     #[inline]
     pub fn join(&mut self, bytes: &[u8]) {
         debug_assert!(self.fate == Fate::Waiting && !self.is_put_off);

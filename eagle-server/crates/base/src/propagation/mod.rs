@@ -74,7 +74,6 @@ impl Stream {
     }
 
     /// The length of the commands that the last commit has logged, without the SELECT before them.
-    #[doc(hidden)]
     #[inline]
     pub fn committed_bytes(&self) -> usize {
         match self.commands > 1 && !self.is_apart {
@@ -84,7 +83,6 @@ impl Stream {
     }
 
     /// Ends the commands of one request, and returns their length. Further requests may share the commit, but no MULTI and EXEC.
-    #[doc(hidden)]
     #[inline]
     pub fn end_request(&mut self) -> usize {
         let start = self.ended_len.max(MULTI.len());
@@ -164,7 +162,6 @@ impl Stream {
     }
 
     /// Like [`Stream::push`], for a command that [`request`] has written.
-    #[doc(hidden)]
     #[inline]
     pub fn push_encoded(&mut self, db: u8, command: &[u8]) {
         if self.wanted {

@@ -225,7 +225,6 @@ impl AppendLog {
     }
 
     /// Returns true if one of the append-only files was removed, replaced or changed. The writer thread checks that once a second.
-    #[doc(hidden)]
     pub fn is_file_missing(&self) -> bool {
         self.is_file_missing.load(Relaxed)
     }

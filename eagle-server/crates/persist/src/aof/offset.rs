@@ -50,7 +50,6 @@ pub(super) fn parse_history(text: &[u8]) -> Option<&str> {
 }
 
 /// Advances `position` past the requests that were read. Call it after each complete request or transaction, and at the end of a file.
-#[doc(hidden)]
 pub fn extend<R>(position: &mut Position, requests: &mut Requests<R>, is_write: bool) {
     match (requests.offset, &requests.history) {
         (Some(offset), Some(id)) => {

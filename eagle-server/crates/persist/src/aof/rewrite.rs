@@ -116,7 +116,6 @@ impl super::log::Figures {
     }
 
     /// Whether the files are large enough for an automatic rewrite.
-    #[doc(hidden)]
     pub fn has_grown(&self, percentage: u64, bytes_min: u64) -> bool {
         self.mode == Mode::On
             && percentage != 0

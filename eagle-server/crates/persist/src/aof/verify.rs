@@ -11,7 +11,6 @@ use std::io::{self, Read};
 use std::path::Path;
 
 /// Returns true if the server could load the files without finding damage. The last file may have an incomplete end, as after a power cut.
-#[doc(hidden)]
 pub fn are_intact(place: &AofPlace, manifest: &Manifest) -> io::Result<bool> {
     let last = manifest.increments.last();
     for part in manifest.live() {
@@ -24,7 +23,6 @@ pub fn are_intact(place: &AofPlace, manifest: &Manifest) -> io::Result<bool> {
 
 /// Returns true if these are the first append-only files that their server has created, and they contain no keys, functions or write
 /// commands.
-#[doc(hidden)]
 pub fn are_blank(place: &AofPlace, manifest: &Manifest) -> io::Result<bool> {
     const NO_WRITES: [&[u8]; 3] = [b"ping", b"replconf", b"select"];
     for part in manifest.live() {

@@ -80,7 +80,7 @@ pub(super) fn add_all(stack: &mut Stack<'_>, globals: usize, is_eval: bool) -> R
     stack.set_named(globals, "cjson")?;
     redis::push(stack, is_eval)?;
     stack.set_named(globals, "redis")?;
-    if stack.state().manners.scripts_have_clock {
+    if stack.state().dialect.scripts_have_clock {
         push_library(stack, &[("clock", clock)])?;
         stack.set_named(globals, "os")?;
     }

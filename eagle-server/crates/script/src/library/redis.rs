@@ -67,7 +67,7 @@ fn common(stack: &mut Stack<'_>, table: usize) -> Result<()> {
     for (level, name) in (0..).zip(["DEBUG", "VERBOSE", "NOTICE", "WARNING"]) {
         set_number(stack, table, &format!("LOG_{name}"), level)?;
     }
-    let manners = stack.state().manners;
+    let dialect = stack.state().dialect;
     let set_version = |stack: &mut Stack<'_>, name: &str, version: &str| {
         set_texts(stack, table, &[(&format!("{name}_VERSION"), version)])?;
         set_number(
@@ -77,11 +77,11 @@ fn common(stack: &mut Stack<'_>, table: usize) -> Result<()> {
             version_number(version),
         )
     };
-    if let Some((name, version)) = manners.valkey_in_scripts {
+    if let Some((name, version)) = dialect.valkey_in_scripts {
         set_texts(stack, table, &[("SERVER_NAME", name)])?;
         set_version(stack, "VALKEY", version)?;
     }
-    set_version(stack, "REDIS", manners.version_in_scripts)
+    set_version(stack, "REDIS", dialect.version_in_scripts)
 }
 
 /// The version as a number, with one byte per part.
@@ -94,7 +94,7 @@ fn version_number(version: &str) -> u32 {
 
 /// An error table for `text`, with `redis.` replaced by the dialect's name for the API table.
 pub(super) fn refusal(stack: &Stack<'_>, text: &str) -> Error {
-    let name = stack.state().manners.script_api_name;
+    let name = stack.state().dialect.script_api_name;
     raise::table(text.replace("redis.", name).as_bytes())
 }
 
@@ -112,9 +112,9 @@ fn with_words<T>(
     stack: &Stack<'_>,
     run: impl FnOnce(&[&[u8]]) -> T,
 ) -> std::result::Result<T, &'static str> {
-    let manners = stack.state().manners;
+    let dialect = stack.state().dialect;
     if stack.arguments() == 0 {
-        return Err(manners.script_calls_nothing);
+        return Err(dialect.script_calls_nothing);
     }
     let mut numbers = SmallVec::<(usize, DoubleText), 6>::new();
     let mut words = SmallVec::<&[u8], 16>::new();
@@ -122,10 +122,10 @@ fn with_words<T>(
         words.push(match stack.value(at + 1) {
             Value::String(text) => text,
             Value::Number(number) => {
-                numbers.push((at, argument_text(manners.double_form, number)));
+                numbers.push((at, argument_text(dialect.double_form, number)));
                 &[]
             }
-            _ => return Err(manners.script_calls_wrong_type),
+            _ => return Err(dialect.script_calls_wrong_type),
         });
     }
     for (at, text) in &numbers {
@@ -256,7 +256,7 @@ fn set_repl(stack: &mut Stack<'_>) -> Result<usize> {
         ));
     }
     if stack.arguments() != 1 {
-        return Err(refusal(stack, stack.state().manners.script_set_repl_error));
+        return Err(refusal(stack, stack.state().dialect.script_set_repl_error));
     }
     let flags = i32::try_from(lenient_integer(stack, 1)).unwrap_or(i32::MIN);
     if flags & !(REPL_AOF | REPL_REPLICA) as i32 != 0 {
@@ -312,7 +312,7 @@ fn log(stack: &mut Stack<'_>) -> Result<usize> {
         2 => tracing::info!("{line}"),
         3 => tracing::warn!("{line}"),
         _ => {
-            return Err(refusal(stack, stack.state().manners.script_log_level_error));
+            return Err(refusal(stack, stack.state().dialect.script_log_level_error));
         }
     }
     Ok(0)

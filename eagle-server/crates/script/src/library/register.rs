@@ -22,7 +22,7 @@ pub(super) fn register_function(stack: &mut Stack<'_>) -> stack::Result<usize> {
     let registered = registered.map_err(|text| match text {
         BAD_NAME => refusal(
             stack,
-            &text.replacen("Library", state.manners.function_name_is_of, 1),
+            &text.replacen("Library", state.dialect.function_name_is_of, 1),
         ),
         _ => refusal(stack, text),
     })?;

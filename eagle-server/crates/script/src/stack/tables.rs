@@ -39,7 +39,7 @@ impl<'a> Stack<'a> {
     /// room to which it would have grown.
     #[inline]
     pub(crate) fn push_array(&mut self, len: usize) -> Result<usize> {
-        let is_exact = len == 0 || self.state().sizes_arrays_exactly;
+        let is_exact = len == 0 || self.state().dialect.sizes_script_arrays_exactly;
         self.push_table(
             if is_exact {
                 len

@@ -52,7 +52,7 @@ pub(crate) fn next_word(text: &[u8], mut at: usize, out: &mut Vec<u8>) -> Option
         at += 1;
     }
     if !bits.is_ascii() {
-        let word = smallvec::SmallVec::<u8, 64>::from_slice_copy(&out[base..]);
+        let word = smallvec::SmallVec::<u8, 64>::from(&out[base..]);
         out.truncate(base);
         push_lowercase(&word, out);
     }

@@ -67,7 +67,6 @@ impl Records {
 
     /// Takes bytes that the caller has read from the socket, and gives `sink` the plain text of all whole records. Returns false if
     /// the stream has ended.
-    #[doc(hidden)]
     pub fn decrypt(&self, mut received: &[u8], mut sink: impl FnMut(&[u8])) -> bool {
         let Directions { keys, opener, .. } = &mut *self.0.lock();
         let mut source = |into: &mut [u8]| match received {

@@ -9,7 +9,7 @@ use crate::command::request::permission;
 use crate::command::request::spec::{Command, Docs};
 use crate::command::request::table::{Lookup, table};
 use eagle_acl::{Denial, KeyUse, Numbered, Selector, User, roles_of};
-use eagle_base::config::Manners;
+use eagle_base::config::Differences;
 use eagle_core::resp::Writer;
 use eagle_core::text::c_string::c_string;
 use std::sync::Arc;
@@ -91,20 +91,20 @@ fn getuser(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return cx.reply_null();
     };
     let user = identity.user();
-    let manners = cx.config.manners();
+    let dialect = cx.config.dialect();
     // The servers of the dialects have no roles, so the field appears only if it is needed.
     let roles = Some(roles_of(&user)).filter(|roles| !roles.is_empty());
-    let fields = permission_fields(&user, manners) + usize::from(roles.is_some());
+    let fields = permission_fields(&user, dialect) + usize::from(roles.is_some());
     cx.out.map(2 + fields);
     cx.out.bulk("flags");
-    let flags = user.flags_in(manners);
+    let flags = user.flags_in(dialect);
     cx.out.set(flags.len());
     flags.iter().for_each(|flag| cx.out.bulk(flag));
     cx.out.bulk("passwords");
     let hashes = user.password_hashes();
     cx.out.array(hashes.len());
     hashes.iter().for_each(|hash| cx.out.bulk(hash));
-    reply_permissions(cx.out, &user, manners);
+    reply_permissions(cx.out, &user, dialect);
     if let Some(roles) = roles {
         cx.out.bulk("roles");
         cx.out.array(roles.len());
@@ -114,38 +114,38 @@ fn getuser(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 }
 
 /// How many fields [`reply_permissions`] writes.
-pub(super) fn permission_fields(user: &User, manners: &Manners) -> usize {
-    selector_fields(user.root(), manners) + 1
+pub(super) fn permission_fields(user: &User, dialect: &Differences) -> usize {
+    selector_fields(user.root(), dialect) + 1
 }
 
 /// Writes the fields that users and roles have in common.
-pub(super) fn reply_permissions(out: &mut Writer, user: &User, manners: &Manners) {
-    reply_selector(out, user.root(), manners);
+pub(super) fn reply_permissions(out: &mut Writer, user: &User, dialect: &Differences) {
+    reply_selector(out, user.root(), dialect);
     out.bulk("selectors");
     out.array(user.further_selectors().len());
     for selector in user.further_selectors() {
-        out.map(selector_fields(selector, manners));
-        reply_selector(out, selector, manners);
+        out.map(selector_fields(selector, dialect));
+        reply_selector(out, selector, dialect);
     }
 }
 
-fn shows_databases(selector: &Selector, manners: &Manners) -> bool {
-    manners.shows_databases_of_users || !selector.databases().are_all()
+fn shows_databases(selector: &Selector, dialect: &Differences) -> bool {
+    dialect.shows_databases_of_users || !selector.databases().are_all()
 }
 
 /// How many fields [`reply_selector`] writes.
-fn selector_fields(selector: &Selector, manners: &Manners) -> usize {
-    3 + usize::from(shows_databases(selector, manners))
+fn selector_fields(selector: &Selector, dialect: &Differences) -> usize {
+    3 + usize::from(shows_databases(selector, dialect))
 }
 
-fn reply_selector(out: &mut Writer, selector: &Selector, manners: &Manners) {
+fn reply_selector(out: &mut Writer, selector: &Selector, dialect: &Differences) {
     out.bulk("commands");
-    out.bulk(selector.command_rules_in(permission::catalogue(), manners));
+    out.bulk(selector.command_rules_in(permission::catalogue(), dialect));
     out.bulk("keys");
     out.bulk(selector.key_rules());
     out.bulk("channels");
     out.bulk(selector.channel_rules());
-    if shows_databases(selector, manners) {
+    if shows_databases(selector, dialect) {
         out.bulk("databases");
         out.bulk(selector.databases().rule());
     }
@@ -253,7 +253,7 @@ fn log(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         _ => return Err(subcommand_syntax("ACL", args.argv()[1])),
     };
     let entries = log.newest_numbered(count);
-    let has_ids = cx.config.manners().acl_log_has_ids;
+    let has_ids = cx.config.dialect().acl_log_has_ids;
     cx.out.array(entries.len());
     for Numbered {
         id,
@@ -350,7 +350,7 @@ fn dryrun(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         Denial::Channel(position) => [b"access the '", c_string(argv[position]), b"' channel"],
         Denial::Database(position) => [b"access database ", c_string(argv[position]), b""],
     };
-    let who = match cx.config.manners().denials_name_user {
+    let who = match cx.config.dialect().denials_name_user {
         true => [b"User ", name].concat(),
         false => b"This user".to_vec(),
     };

@@ -171,7 +171,7 @@ fn end_connections(cx: &mut Context<'_>, gone: &[Arc<Identity>]) {
 }
 
 fn no_file(cx: &Context<'_>) -> CommandError {
-    let name = match cx.config.manners().acl_file_error_is_plain {
+    let name = match cx.config.dialect().acl_file_error_is_plain {
         true => "",
         false => "Redis ",
     };

@@ -58,7 +58,7 @@ const fn open(name: &'static str, arity: i16, handler: Handler, docs: Docs) -> C
 
 /// Keeps the arguments, which are names of users, out of the logs of commands if the dialect does.
 fn hide_user_names(cx: &mut Context<'_>, args: &Args<'_>) {
-    if cx.config.manners().hides_user_names {
+    if cx.config.dialect().hides_user_names {
         (args.position()..args.argv().len()).for_each(|position| cx.session.redact(position));
     }
 }

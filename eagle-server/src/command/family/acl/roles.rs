@@ -118,9 +118,9 @@ fn getrole(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     };
     let mut holders = cx.node.acl.all();
     holders.retain(|it| roles_of(&it.user()).iter().any(|held| **held == *name));
-    let manners = cx.config.manners();
-    cx.out.map(permission_fields(&role, manners) + 1);
-    reply_permissions(cx.out, &role, manners);
+    let dialect = cx.config.dialect();
+    cx.out.map(permission_fields(&role, dialect) + 1);
+    reply_permissions(cx.out, &role, dialect);
     cx.out.bulk("users");
     cx.out.array(holders.len());
     holders.iter().for_each(|user| cx.out.bulk(user.name()));

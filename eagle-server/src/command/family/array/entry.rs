@@ -6,7 +6,7 @@ use crate::command::request::types::Samples;
 use crate::command::request::types::digest::Digest;
 use crate::command::request::types::{DataType, Followers, stored_encoding};
 use crate::repl::Rule;
-use eagle_base::config::{EventClasses, Manners};
+use eagle_base::config::{Differences, EventClasses};
 use eagle_core::store::{StoreError, ValueType, View};
 use eagle_rdb::array::ARRAY;
 use eagle_rdb::module_type::Coding;
@@ -57,7 +57,7 @@ fn digest(
     view: &View<'_>,
     db: u8,
     key: &[u8],
-    _: &Manners,
+    _: &Differences,
 ) -> Result<(), StoreError> {
     let (array, mut next) = (view.array(db, key)?, 0);
     for (index, value) in array.iter().flat_map(|array| array.iter()) {

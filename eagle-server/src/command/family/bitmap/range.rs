@@ -32,17 +32,17 @@ pub(super) const BITCOUNT: Command = Command::new(
 
 fn bitcount(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, words) = (args.word()?, args.rest());
-    let manners = cx.config.manners();
+    let dialect = cx.config.dialect();
     let span = match *words {
-        [_] if !manners.bitcount_end_is_optional => Err(errors::SYNTAX),
+        [_] if !dialect.bitcount_end_is_optional => Err(errors::SYNTAX),
         // Where the range is checked last, the end is read before the unit, and not even the unit if it is backwards.
-        [start, end, _] if !manners.checks_bit_range_first => {
+        [start, end, _] if !dialect.checks_bit_range_first => {
             Span::parse(&[start, end]).and_then(|span| match span.is_backwards() {
                 true => Ok(span),
                 false => Span::parse(words),
             })
         }
-        [start, end, _] if !manners.bitcount_end_is_optional => {
+        [start, end, _] if !dialect.bitcount_end_is_optional => {
             Span::parse(&[start, end]).and_then(|_| Span::parse(words))
         }
         _ => Span::parse(words),
@@ -62,7 +62,7 @@ fn in_span(
     read: impl Fn(&StringRead<'_, '_>, Span) -> i64,
 ) -> Result<Option<i64>, CommandError> {
     if let Err(error) = &span
-        && cx.config.manners().checks_bit_range_first
+        && cx.config.dialect().checks_bit_range_first
     {
         return Err(error.clone());
     }

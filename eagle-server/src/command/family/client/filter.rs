@@ -161,7 +161,7 @@ impl Filter {
             except: Some(cx.session.info.id),
             ..ClientFilter::default()
         };
-        Filter::only("SKIPME", others).read(cx, args, cx.config.manners().client_ids_add_up)
+        Filter::only("SKIPME", others).read(cx, args, cx.config.dialect().client_ids_add_up)
     }
 
     /// The old form of CLIENT KILL.

@@ -47,7 +47,7 @@ fn pause(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         cx.node
             .pause
             .start(PausedBy::Client, now_ms + timeout_ms, mode, now_ms);
-    } else if cx.config.manners().refuses_endless_pause {
+    } else if cx.config.dialect().refuses_endless_pause {
         return Err(CommandError::new("ERR timeout is out of range"));
     }
     cx.reply_ok()

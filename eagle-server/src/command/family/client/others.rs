@@ -35,11 +35,11 @@ fn info(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 
 /// The line of `client`, in the reply to the request `args`.
 fn describe(cx: &Context<'_>, args: &Args<'_>, client: &ClientInfo, text: &mut String) {
-    let manners = cx.node.dialect();
+    let dialect = cx.node.dialect();
     let is_left_out =
-        client.id == cx.session.info.id && !manners.query_buffer_holds_running_request;
+        client.id == cx.session.info.id && !dialect.query_buffer_holds_running_request;
     let running_bytes = if is_left_out { args.request_bytes() } else { 0 };
-    describe_without(running_bytes, client, manners, text);
+    describe_without(running_bytes, client, dialect, text);
 }
 
 pub(super) const LIST: Command = {
@@ -82,7 +82,7 @@ fn listed(cx: &Context<'_>, mut args: Args<'_>) -> Result<Vec<Arc<ClientInfo>>, 
         return Err(errors::SYNTAX);
     }
     // Redis knows TYPE alone and ID alone, and has errors of its own for them.
-    if cx.config.manners().client_ids_add_up
+    if cx.config.dialect().client_ids_add_up
         || before_last.iter().any(|word| is_later_keyword(word))
     {
         Ok(Filter::of_list(cx, args)?.select(cx))

@@ -24,7 +24,7 @@ pub(super) const ADMIT_FOREIGN: Command = Command::new(
 fn admit_foreign(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let cluster = cluster(cx)?;
     require_config_set(cx, "This command needs")?;
-    let bus = &cx.node.config.added().load().bus_secret;
+    let bus = &cx.node.config.load().bus_secret;
     if bus.cluster_bus_port_protected_mode && !cx.config.tls.tls_cluster {
         return Err(error(
             "cluster-bus-port-protected-mode forbids a bus without a secret and without TLS",

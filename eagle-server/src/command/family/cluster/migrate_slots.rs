@@ -12,7 +12,6 @@ use crate::command::request::spec::{Categories, Command, Flags, Scope};
 use crate::command::service::foreign_keys;
 use crate::command::service::moves;
 use eagle_base::clock::{steady_ms, wall_ms};
-use eagle_base::config::Differences;
 use eagle_base::config::special::EventClasses;
 use eagle_cluster::moves::{Job, Phase, Role, Stage, ranges_text};
 use eagle_cluster::{Cluster, NodeId, NodeIndex, SlotSet, Topology};
@@ -176,7 +175,7 @@ fn is_about_to_end(cx: &Context<'_>, job: &Job, slots: &SlotSet) -> bool {
 /// once. Here their deletion waits for the answer of the slot's owner.
 pub(super) fn is_left_over(cx: &Context<'_>, cluster: &Cluster, slot: u16) -> bool {
     let topology = cluster.topology();
-    if !Differences::of(&cx.config).hides_keys_of_ended_moves || !topology.hidden().contains(slot) {
+    if !cx.config.dialect().hides_keys_of_ended_moves || !topology.hidden().contains(slot) {
         return false;
     }
     let jobs = cluster.jobs.all();

@@ -266,7 +266,7 @@ fn readwrite(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
 
 fn set_readonly(cx: &mut Context<'_>, readonly: bool) -> Outcome {
     let takes_redirects = cx.session.info.takes_redirects.load(Ordering::Relaxed);
-    if !takes_redirects && !cx.config.manners().readonly_without_cluster {
+    if !takes_redirects && !cx.config.dialect().readonly_without_cluster {
         shown_cluster(cx)?;
     }
     cx.session.readonly = readonly;

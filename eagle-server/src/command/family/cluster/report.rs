@@ -12,7 +12,6 @@ use crate::command::service::foreign_nodes;
 use crate::command::service::shards::slots_text;
 use crate::node::services::SlotsAudience;
 use bytes::Bytes;
-use eagle_base::config::Differences;
 use eagle_cluster::Cluster;
 use eagle_cluster::state::{Direction, NodeEndpoint, ShardNode};
 use eagle_core::resp::Writer;
@@ -44,7 +43,7 @@ pub(super) const INFO: Command = report(
 .tips(NONDETERMINISTIC);
 
 fn info(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    let counts_failed_nodes = cx.config.manners().counts_failed_nodes;
+    let counts_failed_nodes = cx.config.dialect().counts_failed_nodes;
     let text = shown_cluster(cx)?.look(|state| {
         let mut text = state.info_text();
         if let Some(at) = text
@@ -152,7 +151,7 @@ fn slots(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let audience = SlotsAudience {
         entrance: entrance(&cx.session.info),
         protocol: cx.out.protocol(),
-        shows_zones: Differences::of(&cx.config).shows_zones,
+        shows_zones: cx.config.dialect().shows_zones,
     };
     let (cluster, kept) = (shown_cluster(cx)?, &cx.node.services().slots_replies);
     let known = {
@@ -238,7 +237,7 @@ pub(super) const SHARDS: Command = report(
 
 fn shards(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let client = entrance(&cx.session.info);
-    let shows_zones = Differences::of(&cx.config).shows_zones;
+    let shows_zones = cx.config.dialect().shows_zones;
     let (shards, zones) = shown_cluster(cx)?.look(|state| {
         let shards = state.shards_for(client);
         let nodes = shards
@@ -251,7 +250,7 @@ fn shards(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     });
     cx.out.array(shards.len());
     for shard in shards {
-        let names_shards = cx.config.manners().names_shards;
+        let names_shards = cx.config.dialect().names_shards;
         cx.out.map(2 + usize::from(names_shards));
         cx.out.bulk("slots");
         cx.out.array(2 * shard.ranges.len());
@@ -417,7 +416,7 @@ pub(super) const KEYSLOT: Command = report(
 );
 
 fn keyslot(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    if !cx.config.manners().keyslot_without_cluster {
+    if !cx.config.dialect().keyslot_without_cluster {
         cluster(cx)?;
     }
     cx.reply_integer(key_slot(args.word()?).into())

@@ -116,7 +116,7 @@ fn clusterscan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let cluster = cluster(cx)?;
     let cursor = Cursor::parse(args.word()?).ok_or(INVALID)?;
     let (words, only) = take_slot(args)?;
-    let options = ScanOptions::parse(Args::new(&words, 0), Scanned::Keys, cx.config.manners())?;
+    let options = ScanOptions::parse(Args::new(&words, 0), Scanned::Keys, cx.config.dialect())?;
     options.kind.map_or(Ok(()), check_kind)?;
     let implied = options.pattern.and_then(slot_of_pattern);
     let (slot, fingerprint, position) = match cursor {

@@ -57,7 +57,7 @@ fn setslot(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         && action
             .last()
             .is_some_and(|word| word.eq_ignore_ascii_case(b"TIMEOUT"))
-        && cx.config.manners().sends_set_slot_to_replicas
+        && cx.config.dialect().sends_set_slot_to_replicas
     {
         return Err(CommandError::new("ERR Missing timeout value"));
     }
@@ -67,7 +67,7 @@ fn setslot(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     };
     if timeout.is_some() || moves::shares_open_slots(cx.node) {
         // Redis's tools expect no NOREPLICAS. Under lossless failover, a replica that lacks this command is not elected.
-        let may_refuse = timeout.is_some() || cx.config.manners().sends_set_slot_to_replicas;
+        let may_refuse = timeout.is_some() || cx.config.dialect().sends_set_slot_to_replicas;
         let told = told.filter(|told| told.request == in_stream(slot, action));
         let told = match told {
             None => tell_replicas(cx, slot, action, until_ms)?,

@@ -82,11 +82,11 @@ fn set(cx: &mut Context<'_>, pairs: &[[&[u8]; 2]]) -> Outcome {
         rows.push(row);
     }
     let (config, caller) = (&cx.node.config, Caller::default());
-    let before = config.settings();
+    let before = config.snapshot();
     let pairs: Vec<(&[u8], &[u8])> = pairs.iter().map(|[name, value]| (*name, *value)).collect();
     let outcome = config.set_many(&pairs, caller);
     outcome.map_err(|why| error(one_line(why.to_string().as_bytes())))?;
-    let after = config.settings();
+    let after = config.snapshot();
     let changes = rows
         .iter()
         .map(|row| (key_of(row.name), Some(Bytes::from(after.show(row)))));
@@ -145,7 +145,7 @@ fn list(cx: &mut Context<'_>) -> Outcome {
 
 fn status(cx: &mut Context<'_>) -> Outcome {
     let cluster = cluster(cx)?;
-    let shares = cx.node.config.added().load().sharing.cluster_sharing;
+    let shares = cx.node.config.load().sharing.cluster_sharing;
     if !shares {
         return Err(error("cluster-sharing is off on this node"));
     }

@@ -6,7 +6,7 @@
 //! value were mixed. All this follows the server of the dialect, so both have the same digest for a value.
 
 use crate::command::request::types::{self, digest::Digest};
-use eagle_base::config::Manners;
+use eagle_base::config::Differences;
 use eagle_core::store::{KeyInfo, StoreError, View};
 
 /// Mixes the value of a key into a digest.
@@ -15,11 +15,11 @@ fn mix_value(
     view: &View<'_>,
     db: u8,
     entry: &KeyInfo<'_>,
-    manners: &Manners,
+    dialect: &Differences,
 ) -> Result<(), StoreError> {
     let of = types::of(entry);
     digest.mix(&of.digest_number.to_be_bytes());
-    (of.digest)(digest, view, db, entry.key(), manners)?;
+    (of.digest)(digest, view, db, entry.key(), dialect)?;
     if entry.ttl_at().is_some() {
         digest.add(b"!!expire!!");
     }
@@ -31,11 +31,11 @@ pub(super) fn of_value(
     view: &View<'_>,
     db: u8,
     key: &[u8],
-    manners: &Manners,
+    dialect: &Differences,
 ) -> Result<Digest, StoreError> {
     let mut digest = Digest::default();
     if let Some(entry) = view.find(db, key) {
-        mix_value(&mut digest, view, db, &entry, manners)?;
+        mix_value(&mut digest, view, db, &entry, dialect)?;
     }
     Ok(digest)
 }
@@ -44,7 +44,7 @@ pub(super) fn of_value(
 pub(super) fn of_databases(
     view: &View<'_>,
     dbs: std::ops::Range<u8>,
-    manners: &Manners,
+    dialect: &Differences,
 ) -> Result<Digest, StoreError> {
     let mut whole = Digest::default();
     for db in dbs {
@@ -56,7 +56,7 @@ pub(super) fn of_databases(
         view.for_each(db, &mut |entry| {
             let mut digest = Digest::default();
             digest.mix(entry.key());
-            let mix = || mix_value(&mut digest, view, db, entry, manners);
+            let mix = || mix_value(&mut digest, view, db, entry, dialect);
             outcome = outcome.and(view.read_briefly(mix, std::convert::identity));
             whole.add_part(digest);
         });

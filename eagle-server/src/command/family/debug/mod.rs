@@ -435,7 +435,7 @@ fn error(_: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
 }
 
 fn digest(cx: &mut Context<'_>, _: &[&[u8]]) -> Outcome {
-    let digest = digest::of_databases(&cx.view, 0..DATABASES_MAX as u8, cx.config.manners())?;
+    let digest = digest::of_databases(&cx.view, 0..DATABASES_MAX as u8, cx.config.dialect())?;
     cx.out.simple(digest.to_string());
     Ok(Flow::Done)
 }
@@ -443,7 +443,7 @@ fn digest(cx: &mut Context<'_>, _: &[&[u8]]) -> Outcome {
 fn digest_value(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
     cx.out.array(words.len() - 1);
     for key in &words[1..] {
-        let digest = digest::of_value(&cx.view, cx.session.db, key, cx.config.manners())?;
+        let digest = digest::of_value(&cx.view, cx.session.db, key, cx.config.dialect())?;
         cx.out.simple(digest.to_string());
     }
     Ok(Flow::Done)

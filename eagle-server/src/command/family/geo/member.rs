@@ -8,7 +8,7 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
-use eagle_base::config::Manners;
+use eagle_base::config::Differences;
 use eagle_core::resp::Writer;
 use eagle_core::store::AddRule;
 
@@ -176,7 +176,7 @@ fn geopos(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     cx.out.array(args.len());
     for member in args.rest() {
         match zset.and_then(|zset| zset.score(member)) {
-            Some(score) => write_point(cx.out, cx.config.manners(), Point::of_score(score)),
+            Some(score) => write_point(cx.out, cx.config.dialect(), Point::of_score(score)),
             None => cx.out.null_array(),
         }
     }
@@ -184,11 +184,11 @@ fn geopos(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 }
 
 /// Writes longitude and latitude.
-pub(super) fn write_point(out: &mut Writer, manners: &Manners, point: Point) {
+pub(super) fn write_point(out: &mut Writer, dialect: &Differences, point: Point) {
     out.array(2);
     for coordinate in [point.longitude, point.latitude] {
-        if manners.prints_coordinates_as_scores {
-            out.double_text(manners.double_form.text(coordinate).as_bytes());
+        if dialect.prints_coordinates_as_scores {
+            out.double_text(dialect.double_form.text(coordinate).as_bytes());
         } else {
             out.double_text(coordinate_text(coordinate).as_bytes());
         }

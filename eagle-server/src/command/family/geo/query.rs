@@ -353,7 +353,7 @@ impl<'a> Query<'a> {
                 cx.out.integer(hit.score as i64);
             }
             if self.with_place {
-                write_point(cx.out, cx.config.manners(), hit.place);
+                write_point(cx.out, cx.config.dialect(), hit.place);
             }
         }
     }

@@ -231,7 +231,7 @@ fn search(cx: &mut Context<'_>, mut args: Args<'_>, variant: Variant) -> Outcome
     };
     let key = args.word()?;
     let zset = cx.noted(cx.view.zset(cx.db(), key))?;
-    let mut query = Query::new(to, cx.config.manners().geo_errors_say_more);
+    let mut query = Query::new(to, cx.config.dialect().geo_errors_say_more);
     query.read(args, variant, zset.as_ref())?;
     query.check(name, variant)?;
     let hits = zset.map(|zset| query.hits(&zset)).unwrap_or_default();

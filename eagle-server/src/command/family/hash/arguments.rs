@@ -207,7 +207,7 @@ impl<'a> Options<'a> {
 
 /// Whether `FIELDS` is searched for in this request, instead of being expected at one place.
 fn searches(cx: &Context<'_>) -> bool {
-    cx.config.manners().searches_for_fields || cx.origin().has_run_before()
+    cx.config.dialect().searches_for_fields || cx.origin().has_run_before()
 }
 
 /// Separates the options from `numfields` and the fields, each of which has `field_words` words. Only a primary may put
@@ -331,7 +331,7 @@ pub(super) fn only_fields<'a>(
     mut args: Args<'a>,
     wrong_count: CommandError,
 ) -> Result<Fields<'a>, CommandError> {
-    if !cx.config.manners().searches_for_fields {
+    if !cx.config.dialect().searches_for_fields {
         cx.view.hash(cx.db(), key)?;
         return placed_fields(args, NOT_POSITIVE);
     }
@@ -388,16 +388,16 @@ fn counted_fields(
 /// When fields will expire, in Unix milliseconds.
 fn deadline(word: &[u8], unit: Unit, cx: &Context<'_>) -> Result<u64, CommandError> {
     const NEGATIVE: CommandError = CommandError::new("ERR invalid expire time, must be >= 0");
-    let (manners, name) = (cx.config.manners(), &cx.entry.full_name);
+    let (dialect, name) = (cx.config.dialect(), &cx.entry.full_name);
     if parse_integer(word)? < 0 {
-        return Err(match manners.searches_for_fields {
+        return Err(match dialect.searches_for_fields {
             true => errors::invalid_expire(name),
             false => NEGATIVE,
         });
     }
     let at_ms = unit.instant(word, cx.now_ms, name)? as u64;
     // What a primary has accepted is not refused.
-    if at_ms > manners.field_time_ms_max && !cx.origin().has_run_before() {
+    if at_ms > dialect.field_time_ms_max && !cx.origin().has_run_before() {
         return Err(errors::invalid_expire(name));
     }
     // To the pool, zero means no expiry.

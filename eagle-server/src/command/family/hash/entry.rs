@@ -7,7 +7,7 @@ use crate::command::request::types::Samples;
 use crate::command::request::types::digest::Digest;
 use crate::command::request::types::{DataType, Followers};
 use crate::repl::{Replacement, Rule};
-use eagle_base::config::{EventClasses, Manners};
+use eagle_base::config::{Differences, EventClasses};
 use eagle_core::store::{Encoding, StoreError, ValueType, View};
 use eagle_core::text::integer::parse_i64;
 use eagle_rdb::module_type::Coding;
@@ -19,7 +19,7 @@ pub(in crate::command) const TYPE: DataType = DataType {
     category: "hash",
     events: EventClasses::HASH,
     encoding: |cx, entry| match entry.encoding() {
-        Encoding::ListpackEx => cx.config.manners().timed_hash_encoding,
+        Encoding::ListpackEx => cx.config.dialect().timed_hash_encoding,
         stored => stored.name(),
     },
     free_effort: |cx, entry| match entry.encoding() {
@@ -69,18 +69,18 @@ fn digest(
     view: &View<'_>,
     db: u8,
     key: &[u8],
-    manners: &Manners,
+    dialect: &Differences,
 ) -> Result<(), StoreError> {
     let hash = view.hash(db, key)?;
     for field in hash.iter().flat_map(|hash| hash.fields()) {
         // Valkey's replica can keep an expired field that COPY has dropped at the primary.
-        if manners.leaves_expired_fields && hash.is_some_and(|hash| hash.has_expired(field.name)) {
+        if dialect.leaves_expired_fields && hash.is_some_and(|hash| hash.has_expired(field.name)) {
             continue;
         }
         let mut pair = Digest::default();
         pair.mix(field.name);
         pair.mix(field.value);
-        if field.ttl_at.is_some() && manners.digests_field_expiry {
+        if field.ttl_at.is_some() && dialect.digests_field_expiry {
             pair.add(b"!!hexpire!!");
         }
         digest.add_part(pair);

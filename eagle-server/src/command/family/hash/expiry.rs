@@ -261,7 +261,7 @@ fn reply_expiries(cx: &mut Context<'_>, mut args: Args<'_>, unit: Unit) -> Outco
     let key = args.word()?;
     let fields = only_fields(cx, key, args, errors::SYNTAX)?;
     let hash = cx.noted(cx.view.hash(cx.db(), key))?;
-    let rounding_ms = cx.config.manners().field_time_rounding_ms;
+    let rounding_ms = cx.config.dialect().field_time_rounding_ms;
     let base_ms = if unit.is_absolute() { 0 } else { cx.now_ms };
     cx.out.array(fields.len());
     let mut finder = hash.map(|hash| hash.finder());

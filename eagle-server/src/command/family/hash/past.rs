@@ -10,7 +10,7 @@ pub(super) fn remove_expired(
     key: &[u8],
     fields: &[&[u8]],
 ) -> Result<(), CommandError> {
-    if !cx.config.manners().leaves_expired_fields {
+    if !cx.config.dialect().leaves_expired_fields {
         cx.view.hash_lapse(cx.session.db, key, fields)?;
     }
     Ok(())
@@ -22,7 +22,7 @@ pub(super) fn left_expired<'f>(
     key: &[u8],
     fields: impl Iterator<Item = &'f [u8]>,
 ) -> Result<Vec<&'f [u8]>, CommandError> {
-    if !cx.config.manners().leaves_expired_fields {
+    if !cx.config.dialect().leaves_expired_fields {
         return Ok(Vec::new());
     }
     let hash = cx.view.hash(cx.db(), key)?;
@@ -59,7 +59,7 @@ pub(super) fn note_expired(cx: &mut Context<'_>, key: &[u8], fields: &[&[u8]]) {
 
 /// Tells replicas and listeners of fields that were removed because they were given a time in the past.
 pub(super) fn note_past(cx: &mut Context<'_>, key: &[u8], fields: &[&[u8]]) {
-    if cx.config.manners().past_time_expires {
+    if cx.config.dialect().past_time_expires {
         delete_at_once_instead(cx, key, fields);
         note_expired(cx, key, fields);
     } else {

@@ -47,7 +47,7 @@ fn hgetdel(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
     if cx.view.hash_remove(db, key, &removed)? > 0 {
         // Replicas must keep the expired fields that are kept here.
-        let keeps_expired = cx.config.manners().leaves_expired_fields;
+        let keeps_expired = cx.config.dialect().leaves_expired_fields;
         delete_at_once_instead(cx, key, if keeps_expired { &removed[..] } else { fields });
         cx.notify_fields("hdel", key, removed);
         notify_if_gone(cx, key);
@@ -95,7 +95,7 @@ fn hgetex(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         let value = value.filter(|_| *change != FieldChange::Absent);
         cx.out.bulk_or_null(value);
     }
-    if changes.contains(&FieldChange::Done) && !cx.config.manners().leaves_expired_fields {
+    if changes.contains(&FieldChange::Done) && !cx.config.dialect().leaves_expired_fields {
         // Replicas get all names, unless expired fields may be among them.
         changes.fill(FieldChange::Done);
     }
@@ -153,7 +153,7 @@ fn hsetex(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         Expiry::Unsaid | Expiry::Forever => FieldTtl::Clear,
     };
     // Replicas do not expire fields themselves. So they are told of expired ones, or get the write without its condition.
-    let leaves_expired = cx.config.manners().leaves_expired_fields;
+    let leaves_expired = cx.config.dialect().leaves_expired_fields;
     if !leaves_expired {
         delete_instead(cx, key, &expired);
     }
@@ -210,7 +210,7 @@ fn set_past(
 ) -> Outcome {
     let db = cx.db();
     let names: Vec<&[u8]> = pairs.iter().map(|(name, _)| *name).collect();
-    let expires = cx.config.manners().past_time_expires;
+    let expires = cx.config.dialect().past_time_expires;
     // Where fields are not set first, only a missing hash is made, for its events.
     if !expires || cx.view.hash(db, key)?.is_none() {
         cx.view.hash_set_many(db, key, pairs)?;

@@ -132,13 +132,13 @@ pub(super) const HSCAN: Command = Command::new(
 fn hscan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, cursor) = (
         args.word()?,
-        read_cursor(args.word()?, cx.config.manners())?,
+        read_cursor(args.word()?, cx.config.dialect())?,
     );
     let (mut next, mut names_only) = (0, false);
     let mut pairs = Vec::new();
     // Without a hash the options are not checked, as in Redis.
     if let Some(hash) = cx.noted(cx.view.hash(cx.db(), key))? {
-        let options = ScanOptions::parse(args, Scanned::Hash, cx.config.manners())?;
+        let options = ScanOptions::parse(args, Scanned::Hash, cx.config.dialect())?;
         names_only = options.names_only;
         next = cx.scan_table(cursor, |position| {
             hash.scan(position, options.count, &mut |field, value| {

@@ -124,7 +124,7 @@ pub(super) fn stats(report: &mut Report, cx: &Context<'_>) {
         ("reply_buffer_shrinks", 0),
         ("reply_buffer_expands", 0),
     ]);
-    if cx.config.manners().eval_scripts_max.is_some() {
+    if cx.config.dialect().eval_scripts_max.is_some() {
         report.field("evicted_scripts", node.scripts.sources.evicted());
     }
     super::later::stats(report, cx);
@@ -142,7 +142,7 @@ pub(super) fn commandstats(report: &mut Report, cx: &Context<'_>) {
 pub(super) fn errorstats(report: &mut Report, cx: &Context<'_>) {
     let (overflowed, shown) = (
         cx.node.errors.overflowed(),
-        cx.config.manners().error_overflow,
+        cx.config.dialect().error_overflow,
     );
     if overflowed > 0 && shown == ErrorOverflow::EndsCounting {
         return report.error(b"ERRORSTATS_DISABLED", 1);

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 pub(super) fn archive(report: &mut Report, cx: &Context<'_>) {
     let archiving = cx.node.archiving();
     let figures = *archiving.report.lock();
-    let is_archived = cx.thread.with_added(|added| added.archive.archive_mode);
+    let is_archived = cx.thread.with_config(|config| config.archive.archive_mode);
     report.integers(&[("archive_mode", u64::from(is_archived))]);
     if is_archived {
         report.integers(&[

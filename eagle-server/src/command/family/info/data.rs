@@ -251,7 +251,7 @@ pub(super) fn replication(report: &mut Report, cx: &Context<'_>) {
         );
         older_replica(report, cx, index, replica);
     }
-    if cx.config.manners().info_has_valkey_fields {
+    if cx.config.dialect().info_has_valkey_fields {
         // This field is always 0. It counts replicas that use Valkey's dual-channel replication, which this server does not offer.
         report.field("replicas_waiting_psync", 0);
     }
@@ -319,7 +319,7 @@ pub(super) fn keyspace(report: &mut Report, cx: &Context<'_>) {
     }
     for (db, keys) in databases(cx) {
         let expires = cx.node.keyspace.expires(db);
-        let name = cx.config.manners().expiring_hashes_in_info;
+        let name = cx.config.dialect().expiring_hashes_in_info;
         let count = || try_reading(|| cx.view.hashes_that_expire(db)).ok();
         let hashes = name.and_then(|name| Some(format!(",{name}={}", count()?)));
         report.field(

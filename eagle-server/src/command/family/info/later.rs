@@ -9,25 +9,25 @@ use eagle_metrics::info::Report;
 use std::sync::atomic::Ordering::Relaxed;
 
 pub(super) fn versions(report: &mut Report, cx: &Context<'_>) {
-    let manners = cx.node.dialect();
-    report.field("redis_version", manners.redis_version);
-    if manners.info_has_valkey_fields {
-        report.field("server_name", manners.product.name);
-        report.field("valkey_version", manners.product.version);
+    let dialect = cx.node.dialect();
+    report.field("redis_version", dialect.redis_version);
+    if dialect.info_has_valkey_fields {
+        report.field("server_name", dialect.product.name);
+        report.field("valkey_version", dialect.product.version);
         report.field("valkey_release_stage", "ga");
     }
 }
 
 pub(super) fn server(report: &mut Report, cx: &Context<'_>) {
-    let (config, manners) = (&cx.config, cx.config.manners());
+    let (config, dialect) = (&cx.config, cx.config.dialect());
     let zone = &config.process.availability_zone;
-    if manners.info_has_valkey_fields {
+    if dialect.info_has_valkey_fields {
         report.field("clients_hz", config.process.hz);
     }
-    if manners.info_has_valkey_fields || !zone.is_empty() {
+    if dialect.info_has_valkey_fields || !zone.is_empty() {
         report.field("availability_zone", one_line(zone));
     }
-    if !manners.info_has_later_fields {
+    if !dialect.info_has_later_fields {
         return;
     }
     let network = &config.network;
@@ -52,7 +52,7 @@ pub(super) fn server(report: &mut Report, cx: &Context<'_>) {
 }
 
 pub(super) fn clients(report: &mut Report, cx: &Context<'_>, census: &Census) {
-    if !cx.config.manners().info_has_later_fields {
+    if !cx.config.dialect().info_has_later_fields {
         return;
     }
     report.integers(&[
@@ -65,7 +65,7 @@ pub(super) fn clients(report: &mut Report, cx: &Context<'_>, census: &Census) {
             census.keys_awaited_until_loss,
         ),
     ]);
-    if cx.config.manners().info_has_valkey_fields {
+    if cx.config.dialect().info_has_valkey_fields {
         pause(report, cx);
     }
 }
@@ -95,12 +95,12 @@ fn pause(report: &mut Report, cx: &Context<'_>) {
 }
 
 pub(super) fn stats(report: &mut Report, cx: &Context<'_>) {
-    let (node, manners) = (cx.node, cx.config.manners());
-    if let Some(name) = manners.expired_fields_in_info {
+    let (node, dialect) = (cx.node, cx.config.dialect());
+    if let Some(name) = dialect.expired_fields_in_info {
         report.field(name, node.keyspace.counters().expired_fields);
     }
     let denied = |reason| node.acl.log.count(reason);
-    if manners.info_has_later_fields {
+    if dialect.info_has_later_fields {
         let over_query_limit = node.stats.sum(|worker| &worker.query_limit_disconnections);
         let over_output_limit = node.clients.output_limit_disconnections.load(Relaxed);
         report.integers(&[
@@ -138,7 +138,7 @@ pub(super) fn stats(report: &mut Report, cx: &Context<'_>) {
             );
         }
     }
-    if manners.info_has_valkey_fields {
+    if dialect.info_has_valkey_fields {
         report.field("acl_access_denied_tls_cert", denied(Reason::Certificate));
         report.field("acl_access_denied_db", denied(Reason::Database));
     }

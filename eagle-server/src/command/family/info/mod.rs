@@ -156,7 +156,7 @@ fn info(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         }
     }
     let mut report = Report::default();
-    for section in select(args.rest(), cx.config.manners().info_has_key_sizes) {
+    for section in select(args.rest(), cx.config.dialect().info_has_key_sizes) {
         report.section(section.title);
         // The other sections tell of the damage.
         if try_undamaged(|| (section.write)(&mut report, cx)).is_err() {

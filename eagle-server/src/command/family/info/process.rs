@@ -5,8 +5,8 @@ use crate::command::request::context::Context;
 use crate::memory::density::uncounted_client_bytes;
 use crate::session::Census;
 use eagle_base::clock::steady_ms;
+use eagle_base::config::Choice;
 use eagle_base::config::topic::Supervision;
-use eagle_base::config::{Choice, Differences};
 use eagle_core::text::human_bytes::human_bytes;
 use eagle_metrics::info::Report;
 use eagle_metrics::process::{self, CpuTimes};
@@ -47,7 +47,7 @@ pub(super) fn server(report: &mut Report, cx: &Context<'_>) {
         if config.process.extended_redis_compatibility {
             "redis_mode"
         } else {
-            Differences::of(config).mode_in_info
+            config.dialect().mode_in_info
         },
         if cx.shows_cluster() {
             "cluster"
@@ -222,7 +222,9 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
     sized(report, "total_system_memory", machine);
     scripting(report, &cx.node.scripts);
     sized(report, "maxmemory", max);
-    let policy = cx.thread.with_added(|added| added.memory.maxmemory_policy);
+    let policy = cx
+        .thread
+        .with_config(|config| config.memory.maxmemory_policy);
     report.field("maxmemory_policy", policy.name());
     report.field(
         "allocator_frag_ratio",
@@ -297,7 +299,7 @@ pub(super) fn cpu(report: &mut Report, cx: &Context<'_>) {
         let (seconds, us) = (time.as_secs(), time.subsec_micros());
         report.field(name, format_args!("{seconds}.{us:06}"));
     }
-    if cx.config.manners().info_has_valkey_fields {
+    if cx.config.dialect().info_has_valkey_fields {
         // The two parts are counted in ticks of 10 ms, so their sum is still 0 after a quick start.
         let active = eagle_core::process::usage::main_thread_time();
         let active_s = active.unwrap_or(user + system).as_secs_f64();

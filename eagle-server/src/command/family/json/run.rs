@@ -235,7 +235,7 @@ pub(super) fn mset(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 }
 
 fn reply(out: &mut Writer, config: &Config, value: Reply) {
-    let form = config.manners().double_form;
+    let form = config.dialect().double_form;
     let double = |out: &mut Writer, number| out.double_text(form.text(number).as_bytes());
     value.write(out, &double);
 }

@@ -61,7 +61,7 @@ fn latest(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.out.array(events.len());
     for (name, event) in events {
         let (time, latest_ms) = event.samples.last().copied().unwrap_or_default();
-        let has_totals = cx.config.manners().latency_has_totals;
+        let has_totals = cx.config.dialect().latency_has_totals;
         cx.out.array(if has_totals { 6 } else { 4 });
         cx.out.bulk(name);
         cx.out.integer(time as i64);

@@ -60,7 +60,7 @@ pub(super) const BLMOVEM: Command = Command::new(
 fn blmovem(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (source, destination) = (args.word()?, args.word()?);
     let ends = (parse_end(args.word()?)?, parse_end(args.word()?)?);
-    let deadline_ms = blocking::seconds_in(cx.config.manners(), args.word()?, steady_ms())?;
+    let deadline_ms = blocking::seconds_in(cx.config.dialect(), args.word()?, steady_ms())?;
     let batch = Batch::parse(ends, args)?;
     if batch.transfer(cx, source, destination)? {
         return Ok(Flow::Done);

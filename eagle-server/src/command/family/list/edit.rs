@@ -119,7 +119,7 @@ pub(super) const LREM: Command = Command::new(
 fn lrem(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, count, element) = (args.word()?, args.integer()?, args.word()?);
     if count == i64::MIN
-        && cx.config.manners().lrem_refuses_lowest_count
+        && cx.config.dialect().lrem_refuses_lowest_count
         && !cx.origin().has_run_before()
     {
         return Err(COUNT_OUT_OF_RANGE);

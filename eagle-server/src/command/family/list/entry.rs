@@ -6,7 +6,7 @@ use crate::command::request::context::Context;
 use crate::command::request::types::Samples;
 use crate::command::request::types::digest::Digest;
 use crate::command::request::types::{DataType, Followers};
-use eagle_base::config::{EventClasses, Manners};
+use eagle_base::config::{Differences, EventClasses};
 use eagle_core::store::{Encoding, KeyInfo, StoreError, ValueType, View};
 use eagle_rdb::list::NodeLimits;
 use eagle_rdb::module_type::Coding;
@@ -57,7 +57,7 @@ fn digest(
     view: &View<'_>,
     db: u8,
     key: &[u8],
-    _: &Manners,
+    _: &Differences,
 ) -> Result<(), StoreError> {
     if let Some(list) = view.list(db, key)? {
         list.iter().show_texts(u64::MAX, |element| {
@@ -72,7 +72,7 @@ const NODE_ELEMENTS: u64 = 128;
 
 /// Later versions call a list `listpack` if it fits into one node.
 fn encoding(cx: &Context<'_>, entry: &KeyInfo<'_>) -> &'static str {
-    if !cx.config.manners().names_small_collections_listpack {
+    if !cx.config.dialect().names_small_collections_listpack {
         return entry.encoding().name();
     }
     let settings = cx.view.settings();

@@ -124,7 +124,7 @@ pub(super) const BLMOVE: Command = Command::new(
 fn blmove(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let keys = (args.word()?, args.word()?);
     let ends = (parse_end(args.word()?)?, parse_end(args.word()?)?);
-    let deadline_ms = blocking::seconds_in(cx.config.manners(), args.word()?, steady_ms())?;
+    let deadline_ms = blocking::seconds_in(cx.config.dialect(), args.word()?, steady_ms())?;
     transfer_or_wait(cx, args.argv(), keys, ends, deadline_ms)
 }
 
@@ -158,7 +158,7 @@ pub(super) const BRPOPLPUSH: Command = Command::new(
 
 fn brpoplpush(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let keys = (args.word()?, args.word()?);
-    let deadline_ms = blocking::seconds_in(cx.config.manners(), args.word()?, steady_ms())?;
+    let deadline_ms = blocking::seconds_in(cx.config.dialect(), args.word()?, steady_ms())?;
     transfer_or_wait(cx, args.argv(), keys, (End::Tail, End::Head), deadline_ms)
 }
 
@@ -177,7 +177,7 @@ fn transfer_or_wait(
         return Ok(Flow::Done);
     }
     let destination: Box<[u8]> = keys.1.into();
-    let spelling = (!is_rpoplpush).then(|| match cx.config.manners().served_move_is_as_written {
+    let spelling = (!is_rpoplpush).then(|| match cx.config.dialect().served_move_is_as_written {
         true => [argv[3].to_vec(), argv[4].to_vec()],
         false => [end_word(ends.0).to_vec(), end_word(ends.1).to_vec()],
     });

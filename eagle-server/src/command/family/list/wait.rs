@@ -65,7 +65,7 @@ fn brpop(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 
 fn pop_one(cx: &mut Context<'_>, args: Args<'_>, end: End) -> Outcome {
     let (timeout, keys) = args.rest().split_last().ok_or(errors::SYNTAX)?;
-    let deadline_ms = blocking::seconds_in(cx.config.manners(), timeout, steady_ms())?;
+    let deadline_ms = blocking::seconds_in(cx.config.dialect(), timeout, steady_ms())?;
     let take = move |cx: &mut Context<'_>, key: &[u8]| take_one(cx, key, end);
     let take_served = move |cx: &mut Context<'_>, key: &[u8]| {
         let before = cx.view.touched().len();
@@ -116,7 +116,7 @@ pub(super) const BLMPOP: Command = Command::new(
 fn blmpop(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let timeout = args.word()?;
     let several = Several::parse(args)?;
-    let deadline_ms = blocking::seconds_in(cx.config.manners(), timeout, steady_ms())?;
+    let deadline_ms = blocking::seconds_in(cx.config.dialect(), timeout, steady_ms())?;
     let (end, count) = (several.end, several.count);
     let take = move |cx: &mut Context<'_>, key: &[u8]| take_some(cx, key, end, count);
     take_or_wait(cx, args.argv(), several.keys, deadline_ms, (take, take))

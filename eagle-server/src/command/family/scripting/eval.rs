@@ -105,7 +105,7 @@ pub(super) const EVALSHA_RO: Command = Command::new(
 .is(Traits::SCRIPT_BY_SHA);
 
 pub(super) fn no_script(cx: &Context<'_>) -> CommandError {
-    CommandError::new(cx.config.manners().no_script)
+    CommandError::new(cx.config.dialect().no_script)
 }
 
 fn eval(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {

@@ -138,7 +138,7 @@ fn help(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         "LOAD <script>",
         "    Compile and cache a script, and reply with its SHA-1.",
     ];
-    if cx.config.manners().script_help_has_show {
+    if cx.config.dialect().script_help_has_show {
         lines.extend(["SHOW <sha1>", "    Return the text of a cached script."]);
     }
     cx.reply_help(&lines)

@@ -51,14 +51,14 @@ fn options() -> Vec<(String, &'static Directive)> {
 }
 
 pub(super) fn settings(cx: &Context<'_>) -> Settings {
-    cx.thread.with_added(|added| Settings {
+    cx.thread.with_config(|config| Settings {
         resp3: cx.out.protocol() == Protocol::Resp3,
-        dialect: added.search.search_default_dialect,
-        search_results_max: added.search.search_max_search_results as usize,
-        aggregate_results_max: added.search.search_max_aggregate_results as usize,
-        memory_max: added.search.search_query_max_memory as usize,
+        dialect: config.search.search_default_dialect,
+        search_results_max: config.search.search_max_search_results as usize,
+        aggregate_results_max: config.search.search_max_aggregate_results as usize,
+        memory_max: config.search.search_query_max_memory as usize,
         key_prefix: names::prefix(cx).to_vec(),
-        tuning: tuning(&added.search),
+        tuning: tuning(&config.search),
     })
 }
 
@@ -93,7 +93,7 @@ fn get(cx: &mut Context<'_>, pattern: &[u8], describes: bool) -> Outcome {
     } else {
         cx.out.map(rows.len());
     }
-    let settings = cx.node.config.settings();
+    let settings = cx.node.config.snapshot();
     for (option, row) in rows {
         if has_pairs {
             cx.out.array(if describes { 5 } else { 2 });

@@ -74,7 +74,7 @@ impl Search {
             name: names::stored(cx, argv[1]),
             words,
             settings: config::settings(cx),
-            timeout_ms: cx.thread.with_added(|added| added.search.search_timeout),
+            timeout_ms: cx.thread.with_config(|config| config.search.search_timeout),
             patterns: permission::key_patterns(cx, argv),
             dictionaries: Vec::new(),
         }

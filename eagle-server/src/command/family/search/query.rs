@@ -235,7 +235,7 @@ fn describe(node: &Node, search: &Search, parts: Parts) -> Result<Vec<u8>, Comma
         .search
         .cursors()
         .counts(search.order.db, &search.schema.name);
-    let cursors_max = node.config.added().load().search.search_index_cursor_limit;
+    let cursors_max = node.config.load().search.search_index_cursor_limit;
     eagle_search::info::add_sections(&mut reply, &schema, &cursors, cursors_max);
     Ok(written(search, reply))
 }

@@ -213,7 +213,7 @@ impl PortClient {
             name.clone_into(&mut self.name);
         }
         out.set_protocol(protocol.unwrap_or(out.protocol()));
-        let product = node.dialect().product_in(&node.config.load());
+        let product = node.config.load().product();
         out.map(6);
         for text in ["server", product.name, "version", product.version, "proto"] {
             out.bulk(text);
@@ -272,7 +272,7 @@ impl PortClient {
                 env!("CARGO_PKG_VERSION"),
                 std::process::id(),
                 facts.run_id,
-                node.config.added().load().sentinel.cluster_sentinel_port,
+                node.config.load().sentinel.cluster_sentinel_port,
                 uptime_s / 86_400,
             ));
         }
@@ -380,8 +380,8 @@ impl PortClient {
 }
 
 fn password(node: &Node) -> Secret {
-    let added = node.config.added().load();
-    added.sentinel.cluster_sentinel_password.clone()
+    let config = node.config.load();
+    config.sentinel.cluster_sentinel_password.clone()
 }
 
 fn ping(text: Option<&[u8]>, only_listens: bool, out: &mut Writer) {

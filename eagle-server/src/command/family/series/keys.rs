@@ -1,14 +1,15 @@
 //! Runs the commands of `eagle_series` on the keys of the client's database.
 
+use crate::command::notify::clock::counts_uses;
 use crate::command::notify::clock::lru_clock;
 use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::Flags;
 use crate::command::run::linked_keys;
 use crate::session::Observer;
+use eagle_base::config::EventClasses;
 use eagle_base::config::kind::Choice;
 use eagle_base::config::topic::series::{ChunkEncoding, compaction_rules};
-use eagle_base::config::{EventClasses, EvictionPolicy};
 use eagle_core::resp::Writer;
 use eagle_core::store::{StoreError, ValueType, key_slot};
 use eagle_series::{DefaultRule, Error, Keys, Pieces, Policy, Result, Settings, rules};
@@ -133,8 +134,8 @@ impl Keys for Database<'_, '_> {
     }
 
     fn defaults(&self) -> Settings {
-        let added = self.cx.node.config.added().load();
-        let config = &added.series;
+        let config = self.cx.node.config.load();
+        let config = &config.series;
         Settings {
             retention: config.ts_retention_policy,
             chunk_size: config.ts_chunk_size_bytes,
@@ -149,7 +150,7 @@ impl Keys for Database<'_, '_> {
         let rules = self
             .cx
             .thread
-            .with_added(|added| compaction_rules(&added.series.ts_compaction_policy))
+            .with_config(|config| compaction_rules(&config.series.ts_compaction_policy))
             .into_iter()
             .flatten();
         rules
@@ -187,13 +188,9 @@ impl Database<'_, '_> {
     /// Updates the eviction clock of a key that the command has not named.
     pub(super) fn note_use(&self, key: &[u8]) {
         let (cx, policy) = (&*self.cx, self.cx.config.memory.maxmemory_policy);
-        let is_lru = matches!(
-            policy,
-            EvictionPolicy::AllkeysLru | EvictionPolicy::VolatileLru
-        );
         if cx.entry.has(Flags::WRITE) && cx.node.monitors.is_on(Observer::Modifications) {
             cx.view.note_uses(cx.db(), [key], |_| lru_clock(cx.now_ms));
-        } else if (is_lru || policy.is_lfu()) && !cx.session.info.no_touch.load(Relaxed) {
+        } else if counts_uses(policy) && !cx.session.info.no_touch.load(Relaxed) {
             cx.note_uses([key]);
         }
     }

@@ -7,7 +7,7 @@ use crate::command::request::context::Context;
 use crate::command::request::types::Samples;
 use crate::command::request::types::digest::Digest;
 use crate::command::request::types::{DataType, Followers};
-use eagle_base::config::{EventClasses, Manners};
+use eagle_base::config::{Differences, EventClasses};
 use eagle_core::store::{Encoding, KeyInfo, SetRef, StoreError, ValueType, View};
 use eagle_rdb::module_type::Coding;
 
@@ -53,7 +53,7 @@ fn digest(
     view: &View<'_>,
     db: u8,
     key: &[u8],
-    _: &Manners,
+    _: &Differences,
 ) -> Result<(), StoreError> {
     let set = view.set(db, key)?;
     let mut buffer = itoa::Buffer::new();
@@ -67,7 +67,7 @@ fn encoding(cx: &Context<'_>, entry: &KeyInfo<'_>) -> &'static str {
     let is_small =
         || matches!(cx.view.set(cx.db(), entry.key()), Ok(Some(set)) if is_listpack_set(cx, &set));
     match entry.encoding() {
-        Encoding::Listpack if !cx.config.manners().names_small_collections_listpack => {
+        Encoding::Listpack if !cx.config.dialect().names_small_collections_listpack => {
             Encoding::Hashtable.name()
         }
         Encoding::Hashtable if is_small() => Encoding::Listpack.name(),
@@ -78,7 +78,7 @@ fn encoding(cx: &Context<'_>, entry: &KeyInfo<'_>) -> &'static str {
 /// Whether a table is called `listpack`: it keeps to limits that were raised beyond what the packed form can hold.
 pub(super) fn is_listpack_set(cx: &Context<'_>, set: &SetRef<'_, '_>) -> bool {
     let limits = &cx.config.encoding;
-    cx.config.manners().names_small_collections_listpack
+    cx.config.dialect().names_small_collections_listpack
         && set.encoding() == Encoding::Hashtable
         && set.len() <= limits.set_max_listpack_entries
         && set

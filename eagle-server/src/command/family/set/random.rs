@@ -71,7 +71,7 @@ fn spop_count(cx: &mut Context<'_>, key: &[u8], mut args: Args<'_>) -> Outcome {
     let len = set.len() as usize;
     let (popped, left) = draw(&set, count.min(len));
     cx.notify(EventClasses::SET, "spop", key);
-    let in_bulk = cx.config.manners().spop_removes_in_bulk;
+    let in_bulk = cx.config.dialect().spop_removes_in_bulk;
     if popped.len() == len {
         cx.view.remove(db, key)?;
         cx.notify(EventClasses::GENERIC, "del", key);
@@ -88,7 +88,7 @@ fn spop_count(cx: &mut Context<'_>, key: &[u8], mut args: Args<'_>) -> Outcome {
             }
         }
         for some in members.chunks(if in_bulk { REMOVED_AT_ONCE_MAX } else { 1 }) {
-            let mut words: SmallVec<&[u8], 3> = SmallVec::from_slice_copy(&[&b"SREM"[..], key]);
+            let mut words: SmallVec<&[u8], 3> = SmallVec::from([&b"SREM"[..], key]);
             words.extend(some.iter().map(|member| &member[..]));
             cx.effects.instead(db, &words);
         }

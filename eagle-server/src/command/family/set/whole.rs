@@ -71,13 +71,13 @@ pub(super) const SSCAN: Command = Command::new(
 fn sscan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, cursor) = (
         args.word()?,
-        read_cursor(args.word()?, cx.config.manners())?,
+        read_cursor(args.word()?, cx.config.dialect())?,
     );
     let mut next = 0;
     let mut members = Vec::new();
     // If the key does not exist, the options are not checked, as in Redis.
     if let Some(set) = cx.noted(cx.view.set(cx.db(), key))? {
-        let options = ScanOptions::parse(args, Scanned::Set, cx.config.manners())?;
+        let options = ScanOptions::parse(args, Scanned::Set, cx.config.dialect())?;
         let mut buffer = itoa::Buffer::new();
         // As in Redis, SSCAN returns a listpack set in one reply.
         let is_whole = cursor == 0 && is_listpack_set(cx, &set);

@@ -174,7 +174,7 @@ impl Server for Host<'_> {
     }
 
     fn doubles(&self) -> DoubleForm {
-        self.config.manners().double_form
+        self.config.dialect().double_form
     }
 
     fn value_bytes_max(&self) -> u64 {
@@ -186,8 +186,8 @@ impl Server for Host<'_> {
     }
 
     fn defaults(&self) -> Defaults {
-        let added = self.node.config.added().load();
-        let set = &added.filters;
+        let config = self.node.config.load();
+        let set = &config.filters;
         Defaults {
             bloom: BloomDefaults {
                 capacity: set.bf_initial_size,

@@ -54,7 +54,7 @@ impl<'a> Options<'a> {
                 && cx.session.namespace().is_none()
                 && !cx.origin().has_run_before()
                 && Service::of(cx.node).is_err();
-            let reason = if has_slots && !cx.config.manners().sorts_by_patterns_of_one_slot {
+            let reason = if has_slots && !cx.config.dialect().sorts_by_patterns_of_one_slot {
                 "in Cluster mode."
             } else if has_slots
                 && pattern != b"#"

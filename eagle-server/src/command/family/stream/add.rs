@@ -66,7 +66,7 @@ fn xadd(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
     let (db, now_ms) = (cx.db(), cx.now_ms);
     let wants_effect = cx.effects.are_wanted();
-    let is_low_id = cx.config.manners().full_sequence_is_low_id;
+    let is_low_id = cx.config.dialect().full_sequence_is_low_id;
     let effects = &mut *cx.effects;
     let added = cx.view.edit_stream(db, key, !options.no_make, |stream| {
         let last = stream.stream().last_id();
@@ -296,7 +296,7 @@ fn xsetid(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let stream = cx.view.stream(db, key)?.ok_or(errors::NO_SUCH_KEY)?;
     // A primary or a file of an older server may have taken it.
     let is_strict =
-        cx.config.manners().refuses_last_id_below_deleted && !cx.origin().has_run_before();
+        cx.config.dialect().refuses_last_id_below_deleted && !cx.origin().has_run_before();
     if is_strict && last < stream.max_deleted_id() {
         return Err(BELOW_CURRENT_DELETED);
     }

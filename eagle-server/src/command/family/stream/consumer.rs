@@ -24,7 +24,7 @@ impl<'k, 'a> Visit<'k, 'a> {
             name,
             now_ms: cx.now_ms,
             // A primary or a file names only consumers that it has.
-            is_always_seen: cx.config.manners().sees_consumer_without_entries
+            is_always_seen: cx.config.dialect().sees_consumer_without_entries
                 || cx.origin().has_run_before(),
             consumer: None,
             has_joined: false,

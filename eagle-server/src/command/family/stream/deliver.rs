@@ -57,7 +57,7 @@ fn is_worth_a_look(
         (None, Start::After(id)) => has_after(id),
         (Some(consumer), Start::Undelivered) if consumer.min_idle.is_none() => {
             let group = || stream.group(consumer.group);
-            cx.config.manners().sees_consumer_without_entries
+            cx.config.dialect().sees_consumer_without_entries
                 || group().is_some_and(|group| has_after(group.last_id()))
         }
         _ => true,
@@ -153,7 +153,7 @@ fn to_consumer(
     budget: &mut Budget,
 ) -> Result<(), CommandError> {
     let (db, name) = (cx.db(), consumer.group);
-    let history_is_change = cx.config.manners().history_read_is_change;
+    let history_is_change = cx.config.dialect().history_read_is_change;
     let name = Group { db, key, name };
     let mut delivery = Delivery {
         visit: Visit::new(cx, name, consumer.name),

@@ -6,7 +6,7 @@ use crate::command::request::types::Samples;
 use crate::command::request::types::digest::Digest;
 use crate::command::request::types::{DataType, Followers, stored_encoding};
 use crate::repl::Rule;
-use eagle_base::config::{EventClasses, Manners};
+use eagle_base::config::{Differences, EventClasses};
 use eagle_core::store::{StoreError, ValueType, View};
 use eagle_rdb::module_type::Coding;
 use eagle_rdb::{Lack, VERSION_MAX};
@@ -83,7 +83,7 @@ fn digest(
     view: &View<'_>,
     db: u8,
     key: &[u8],
-    _: &Manners,
+    _: &Differences,
 ) -> Result<(), StoreError> {
     let Some(stream) = view.stream(db, key)? else {
         return Ok(());

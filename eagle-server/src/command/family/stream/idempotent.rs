@@ -164,9 +164,9 @@ fn name_of(fields: &[&[u8]]) -> Vec<u8> {
 
 /// The retention that the directives give.
 fn configured(cx: &Context<'_>) -> Retention {
-    cx.thread.with_added(|added| Retention {
-        duration_s: added.encoding.stream_idmp_duration,
-        size_max: added.encoding.stream_idmp_maxsize,
+    cx.thread.with_config(|config| Retention {
+        duration_s: config.encoding.stream_idmp_duration,
+        size_max: config.encoding.stream_idmp_maxsize,
     })
 }
 

@@ -9,7 +9,6 @@ use crate::command::request::spec::{
     Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope, help_row,
 };
 use eagle_base::config::Differences;
-use eagle_base::config::dialect::Manners;
 use eagle_core::resp::Writer;
 use eagle_core::store::{GroupRef, RELEASED, StreamId, StreamRef};
 
@@ -48,7 +47,7 @@ fn consumers(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let stream = stream.ok_or(errors::NO_SUCH_KEY)?;
     let group = stream.group(name).ok_or_else(|| no_group(key, name))?;
     let (out, consumers) = (&mut *cx.out, shown_consumers(&group));
-    let shows_activity = cx.config.manners().shows_consumer_activity;
+    let shows_activity = cx.config.dialect().shows_consumer_activity;
     let since = |at_ms: u64| (cx.now_ms as i64).wrapping_sub(at_ms as i64).max(0);
     out.array(consumers.len());
     for consumer in consumers {
@@ -97,14 +96,14 @@ fn groups(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         out.integer((group.consumer_count() - hidden) as i64);
         out.bulk("pending");
         out.integer(group.pending_len() as i64);
-        progress(out, &stream, &group, cx.config.manners());
+        progress(out, &stream, &group, cx.config.dialect());
     }
     Ok(Flow::Done)
 }
 
 /// Writes how far a group has read.
-fn progress(out: &mut Writer, stream: &StreamRef<'_>, group: &GroupRef<'_>, manners: &Manners) {
-    let lag = match manners.lag_counts_trimmed {
+fn progress(out: &mut Writer, stream: &StreamRef<'_>, group: &GroupRef<'_>, dialect: &Differences) {
+    let lag = match dialect.lag_counts_trimmed {
         true => group.lag_with_trimmed(stream),
         false => group.lag(stream),
     };
@@ -233,15 +232,15 @@ fn full_group(
     stream: &StreamRef<'_>,
     group: &GroupRef<'_>,
     count: usize,
-    manners: &Differences,
+    dialect: &Differences,
 ) {
-    out.map(7 + usize::from(manners.stream_info_has_all_counts));
+    out.map(7 + usize::from(dialect.stream_info_has_all_counts));
     out.bulk("name");
     out.bulk(group.name());
-    progress(out, stream, group, manners);
+    progress(out, stream, group, dialect);
     out.bulk("pel-count");
     out.integer(group.pending_len() as i64);
-    if manners.stream_info_has_all_counts {
+    if dialect.stream_info_has_all_counts {
         out.bulk("nacked-count");
         let released = group.consumer(RELEASED);
         out.integer(released.map_or(0, |all| all.pending_len() as i64));
@@ -263,12 +262,12 @@ fn full_group(
     let consumers = shown_consumers(group);
     out.array(consumers.len());
     for consumer in consumers {
-        out.map(4 + usize::from(manners.shows_consumer_activity));
+        out.map(4 + usize::from(dialect.shows_consumer_activity));
         out.bulk("name");
         out.bulk(consumer.name());
         out.bulk("seen-time");
         out.integer(consumer.seen_ms() as i64);
-        if manners.shows_consumer_activity {
+        if dialect.shows_consumer_activity {
             out.bulk("active-time");
             out.integer(consumer.active_ms().map_or(-1, |at_ms| at_ms as i64));
         }

@@ -104,7 +104,7 @@ fn read(cx: &mut Context<'_>, args: Args<'_>, is_group: bool) -> Outcome {
         is_group,
         in_script: cx.session.in_script,
         now_ms: steady_ms(),
-        manners: cx.config.manners(),
+        dialect: cx.config.dialect(),
     };
     let request = ReadRequest::parse(args, caller)?;
     let starts = request.starts(cx)?;

@@ -5,7 +5,7 @@ use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::blocking;
 use crate::command::request::context::Context;
 use crate::command::request::errors::{self, CommandError};
-use eagle_base::config::dialect::Manners;
+use eagle_base::config::dialect::Differences;
 use eagle_core::store::{StreamId, StreamRef};
 
 const GROUP_OF_XREAD: CommandError = CommandError::new(
@@ -76,7 +76,7 @@ pub(super) struct Caller {
     pub(super) is_group: bool,
     pub(super) in_script: bool,
     pub(super) now_ms: u64,
-    pub(super) manners: &'static Manners,
+    pub(super) dialect: &'static Differences,
 }
 
 /// What an XREAD or XREADGROUP asks for.
@@ -101,7 +101,7 @@ impl<'k> ReadRequest<'k> {
         loop {
             let more = args.len().saturating_sub(1);
             if more > 0 && args.accept("block") {
-                if caller.in_script && !caller.manners.scripts_call_blocking {
+                if caller.in_script && !caller.dialect.scripts_call_blocking {
                     return Err(CommandError::quoting(&[
                         b"ERR ",
                         args.argv()[0],
@@ -179,7 +179,7 @@ impl<'k> ReadRequest<'k> {
     /// Where the reading of each stream begins.
     pub(super) fn starts(&self, cx: &Context<'_>) -> Result<Vec<Start>, CommandError> {
         let is_group = self.consumer.is_some();
-        let explains = cx.config.manners().explains_last_entry_to_groups;
+        let explains = cx.config.dialect().explains_last_entry_to_groups;
         let mut starts = Vec::with_capacity(self.ids.len());
         for (key, id) in self.keys.iter().zip(self.ids) {
             let stream = self.stream(cx, key)?;
@@ -202,7 +202,7 @@ impl<'k> ReadRequest<'k> {
 }
 
 fn unbalanced(caller: Caller) -> CommandError {
-    let (name, taken) = caller.manners.unbalanced_streams[usize::from(caller.is_group)];
+    let (name, taken) = caller.dialect.unbalanced_streams[usize::from(caller.is_group)];
     CommandError::owned(format!(
         "ERR Unbalanced {name} list of streams: for each stream key an {taken} must be specified."
     ))
@@ -219,7 +219,7 @@ mod tests {
             is_group,
             in_script: false,
             now_ms: 1,
-            manners: Dialect::Redis70.manners(),
+            dialect: Dialect::Redis70.differences(),
         };
         for (line, is_group, error) in [
             ("streams a", false, unbalanced(caller(false))),

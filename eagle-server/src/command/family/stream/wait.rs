@@ -41,7 +41,7 @@ pub(super) fn block(
     deadline_ms: Option<u64>,
 ) -> Outcome {
     let (alarm, due) = next_claim_ms(cx, request).map(watch::channel).unzip();
-    let is_repeated = caller.manners.repeats_blocked_stream_read || alarm.is_some();
+    let is_repeated = caller.dialect.repeats_blocked_stream_read || alarm.is_some();
     let wait = Wait {
         argv: argv.iter().map(|word| Box::from(*word)).collect(),
         caller,

@@ -6,7 +6,7 @@ use crate::command::request::context::Context;
 use crate::command::request::types::Samples;
 use crate::command::request::types::digest::Digest;
 use crate::command::request::types::{DataType, Followers};
-use eagle_base::config::{EventClasses, Manners};
+use eagle_base::config::{Differences, EventClasses};
 use eagle_core::store::{Encoding, KeyInfo, StoreError, ValueType, View};
 use eagle_rdb::module_type::Coding;
 use sha1::{Digest as _, Sha1};
@@ -53,7 +53,7 @@ fn digest(
     view: &View<'_>,
     db: u8,
     key: &[u8],
-    _: &Manners,
+    _: &Differences,
 ) -> Result<(), StoreError> {
     let hashed = view.with_string(db, key, |string| {
         let mut hash = Sha1::new();
@@ -69,7 +69,7 @@ fn digest(
 }
 
 fn encoding(cx: &Context<'_>, entry: &KeyInfo<'_>) -> &'static str {
-    let bytes_max = cx.config.manners().embedded_entry_bytes_max;
+    let bytes_max = cx.config.dialect().embedded_entry_bytes_max;
     let derived = match entry.encoding() {
         Encoding::Embstr | Encoding::Raw => {
             bytes_max.and_then(|bytes_max| embedded_or_raw(cx, entry, bytes_max))

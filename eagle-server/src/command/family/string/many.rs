@@ -141,7 +141,7 @@ pub(super) const MSETEX: Command = Command::new(
 ]);
 
 fn msetex(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    let [invalid, too_few] = cx.config.manners().msetex_errors.map(CommandError::new);
+    let [invalid, too_few] = cx.config.dialect().msetex_errors.map(CommandError::new);
     let count = integer::parse_i64(args.word()?)
         .filter(|count| *count > 0)
         .and_then(|count| i32::try_from(count).ok())

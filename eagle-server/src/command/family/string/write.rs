@@ -93,7 +93,7 @@ fn set(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             cx.notify(EventClasses::GENERIC, "expire", key);
             let is_kept = matches!(options.lifetime, Lifetime::Until(Unit::UnixMillis, _))
                 && args.len() == 2
-                && cx.config.manners().set_with_unix_time_is_kept;
+                && cx.config.dialect().set_with_unix_time_is_kept;
             if !is_kept {
                 set_until(cx, key, value, at_ms);
             }
@@ -104,7 +104,7 @@ fn set(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             cx.effects.instead(cx.session.db, &plain[..words]);
         } else if options.get {
             // Replicate it without `GET`: replicas do not need the old value.
-            let mut words: SmallVec<&[u8], 6> = SmallVec::from_slice_copy(args.argv());
+            let mut words: SmallVec<&[u8], 6> = SmallVec::from(args.argv());
             let mut position = 0;
             words.retain(|word| {
                 position += 1;
@@ -257,7 +257,7 @@ fn getdel(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         cx.view.remove(cx.session.db, key)?;
         cx.notify(EventClasses::GENERIC, "del", key);
         let is_lazy =
-            cx.config.memory.lazyfree_lazy_user_del && cx.config.manners().getdel_may_unlink;
+            cx.config.memory.lazyfree_lazy_user_del && cx.config.dialect().getdel_may_unlink;
         cx.effects.removal_instead(cx.session.db, key, is_lazy);
     }
     Ok(Flow::Done)
@@ -287,7 +287,7 @@ pub(super) const GETEX: Command = Command::new(
 fn getex(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let key = args.word()?;
     let lifetime = parse_getex(args)?;
-    if cx.config.manners().getex_checks_time_first {
+    if cx.config.dialect().getex_checks_time_first {
         lifetime.instant(cx)?;
     }
     if cx.reply_string(key)? {

@@ -67,7 +67,7 @@ fn pop_or_wait(cx: &mut Context<'_>, args: Args<'_>, end: End) -> Outcome {
     let Some((timeout, keys)) = args.rest().split_last() else {
         return Err(crate::command::request::errors::SYNTAX);
     };
-    let deadline_ms = seconds_in(cx.config.manners(), timeout, steady_ms())?;
+    let deadline_ms = seconds_in(cx.config.dialect(), timeout, steady_ms())?;
     for key in keys {
         if serve_one(cx, key, end)? == Served::Done {
             return Ok(Flow::Done);
@@ -128,7 +128,7 @@ fn bzmpop(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let argv = args.argv();
     let timeout = args.word()?;
     let request = PopRequest::parse(args)?;
-    let deadline_ms = seconds_in(cx.config.manners(), timeout, steady_ms())?;
+    let deadline_ms = seconds_in(cx.config.dialect(), timeout, steady_ms())?;
     if let Some(key) = request.key_with_members(cx)? {
         return request.reply(cx, key);
     }

@@ -6,7 +6,7 @@ use crate::command::family::members::Members;
 use crate::command::request::types::Samples;
 use crate::command::request::types::digest::Digest;
 use crate::command::request::types::{DataType, Followers, stored_encoding};
-use eagle_base::config::{EventClasses, Manners};
+use eagle_base::config::{Differences, EventClasses};
 use eagle_core::store::{Encoding, StoreError, ValueType, View};
 use eagle_core::text::double::{DoubleForm, DoubleText};
 use eagle_rdb::module_type::Coding;
@@ -53,11 +53,11 @@ fn digest(
     view: &View<'_>,
     db: u8,
     key: &[u8],
-    manners: &Manners,
+    dialect: &Differences,
 ) -> Result<(), StoreError> {
     let zset = view.zset(db, key)?;
     for (member, score) in zset.iter().flat_map(|zset| zset.iter()) {
-        let text = match manners.double_form {
+        let text = match dialect.double_form {
             DoubleForm::Long => DoubleText::new(score),
             DoubleForm::Short => DoubleText::short(score),
         };

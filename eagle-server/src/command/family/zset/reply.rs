@@ -7,7 +7,7 @@ use eagle_core::text::double::DoubleForm;
 /// Writes a score, or null.
 pub(super) fn reply_score(out: &mut Writer, config: &Config, score: Option<f64>) {
     match score {
-        Some(score) => out.double_text(config.manners().double_form.text(score).as_bytes()),
+        Some(score) => out.double_text(config.dialect().double_form.text(score).as_bytes()),
         None => out.null(),
     }
 }
@@ -32,7 +32,7 @@ impl<'w> ScoredWriter<'w> {
             out,
             with_scores,
             nested,
-            form: config.manners().double_form,
+            form: config.dialect().double_form,
         }
     }
 
@@ -46,7 +46,7 @@ impl<'w> ScoredWriter<'w> {
             out,
             with_scores: true,
             nested,
-            form: config.manners().double_form,
+            form: config.dialect().double_form,
         }
     }
 

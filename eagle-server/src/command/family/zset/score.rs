@@ -134,7 +134,7 @@ fn zrevrank(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 fn rank(cx: &mut Context<'_>, mut args: Args<'_>, from_end: bool) -> Outcome {
     let (key, member) = (args.word()?, args.word()?);
     let with_score = args.accept("WITHSCORE");
-    if !with_score && args.len() == 1 && cx.config.manners().zrank_has_options {
+    if !with_score && args.len() == 1 && cx.config.dialect().zrank_has_options {
         return Err(errors::SYNTAX);
     }
     if !args.is_empty() {
@@ -188,13 +188,13 @@ pub(super) const ZSCAN: Command = Command::new(
 fn zscan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, cursor) = (
         args.word()?,
-        read_cursor(args.word()?, cx.config.manners())?,
+        read_cursor(args.word()?, cx.config.dialect())?,
     );
     let (mut next, mut names_only) = (0, false);
     let mut members = Vec::new();
     // If the key does not exist, the options are not checked, as in Redis.
     if let Some(zset) = cx.noted(cx.view.zset(cx.db(), key))? {
-        let options = ScanOptions::parse(args, Scanned::SortedSet, cx.config.manners())?;
+        let options = ScanOptions::parse(args, Scanned::SortedSet, cx.config.dialect())?;
         names_only = options.names_only;
         next = cx.scan_table(cursor, |position| {
             zset.scan(position, options.count, &mut |member, score| {
@@ -210,7 +210,7 @@ fn zscan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     // All servers print the scores of a large sorted set as Redis 7.0 does.
     let form = match cx.view.find(cx.db(), key).map(|entry| entry.encoding()) {
         Some(Encoding::Skiplist) => DoubleForm::Long,
-        _ => cx.config.manners().double_form,
+        _ => cx.config.dialect().double_form,
     };
     for (member, score) in members {
         cx.out.bulk(member);

@@ -119,7 +119,7 @@ fn bzmove(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if !is_from_top && !args.accept("MIN") {
         return Err(errors::SYNTAX);
     }
-    let deadline_ms = seconds_in(cx.config.manners(), args.word()?, steady_ms())?;
+    let deadline_ms = seconds_in(cx.config.dialect(), args.word()?, steady_ms())?;
     let count = last_count(args)?.unwrap_or(1);
     let take = move |cx: &mut Context<'_>, keys: [&[u8]; 2]| {
         transfer(cx, keys, |source, _| {

@@ -183,14 +183,15 @@ impl Context<'_> {
         block: Block<'_>,
         partial: Option<Arc<Partial>>,
     ) -> Flow {
-        let also_locked: SmallVec<_> = block.also_locked.iter().map(|key| key_slot(key)).collect();
+        let also_locked: SmallVec<_, _> =
+            block.also_locked.iter().map(|key| key_slot(key)).collect();
         let awaited = block.keys.iter().map(|key| key_slot(key));
         let pairs = self.node.blocked.destinations.join(awaited, &also_locked);
         let task = Task {
             entry: self.entry,
             user: self.session.user.clone(),
             namespace: self.session.namespace(),
-            argv: argv.iter().map(|word| SmallVec::from_slice_copy(word)).collect(),
+            argv: argv.iter().map(|word| SmallVec::from(*word)).collect(),
             also_locked,
             _pairs: pairs,
             serve: block.serve,

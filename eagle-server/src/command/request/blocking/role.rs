@@ -6,7 +6,6 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::Flags;
 use crate::node::{Node, Thread};
 use crate::session::{ClientInfo, WaitEnd, Waiter};
-use eagle_base::config::Differences;
 use eagle_cluster::Entrance;
 use eagle_cluster::route::{Route, redirection_for};
 use eagle_core::store::key_slot;
@@ -21,7 +20,7 @@ pub fn disconnect_all(node: &Node) {
     for client in node.clients.all() {
         client.end_wait(WaitEnd::RoleChanged);
     }
-    let redirects_in_cluster = Differences::of(&node.config.load()).keeps_blocked_readers;
+    let redirects_in_cluster = node.dialect().keeps_blocked_readers;
     for waiter in node.blocked.all() {
         // Who waits at another node has no keys here.
         if waiter.keys().is_empty() {

@@ -1,7 +1,7 @@
 //! How long a command waits: its timeout as a deadline of the steady clock.
 
 use crate::command::request::errors::CommandError;
-use eagle_base::config::{Dialect, Manners};
+use eagle_base::config::{Dialect, Differences};
 use eagle_core::text::integer;
 use eagle_core::text::long_double::LongDouble;
 
@@ -16,12 +16,12 @@ const OUT_OF_RANGE: CommandError = CommandError::new("ERR timeout is out of rang
 
 /// The deadline of a timeout in seconds, with decimals; `None` for zero, which waits for ever.
 pub fn seconds(word: &[u8], now_ms: u64) -> Result<Option<u64>, CommandError> {
-    seconds_in(Dialect::Redis70.manners(), word, now_ms)
+    seconds_in(Dialect::Redis70.differences(), word, now_ms)
 }
 
 /// Like [`seconds`], with the errors of a dialect.
 pub fn seconds_in(
-    manners: &Manners,
+    dialect: &Differences,
     word: &[u8],
     now_ms: u64,
 ) -> Result<Option<u64>, CommandError> {
@@ -33,7 +33,7 @@ pub fn seconds_in(
     match seconds.ceil_thousandfold() {
         Some(timeout_ms) => deadline(timeout_ms, now_ms),
         None if seconds < LongDouble::ZERO => Err(NEGATIVE),
-        None => Err(CommandError::new(manners.endless_timeout_error)),
+        None => Err(CommandError::new(dialect.endless_timeout_error)),
     }
 }
 

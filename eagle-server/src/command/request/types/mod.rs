@@ -14,7 +14,7 @@ use super::context::Context;
 use super::spec::{Categories, Command, Family, Flags, Traits};
 use super::table::{TYPES, table};
 use crate::repl::{self, Rule, Rules};
-use eagle_base::config::{EventClasses, Manners};
+use eagle_base::config::{Differences, EventClasses};
 use eagle_core::store::{KeyInfo, StoreError, ValueType, View};
 use eagle_metrics::key_sizes;
 use eagle_rdb::module_type::{self, Coding, ModuleType, Recipient};
@@ -51,7 +51,7 @@ pub(in crate::command) struct DataType {
 }
 
 /// Adds the value at a database and key to a digest, as the server of a dialect does.
-type DigestValue = fn(&mut Digest, &View<'_>, u8, &[u8], &Manners) -> Result<(), StoreError>;
+type DigestValue = fn(&mut Digest, &View<'_>, u8, &[u8], &Differences) -> Result<(), StoreError>;
 
 /// What a Redis or Valkey replica gets of a type, by the RDB format that the replica reads and by its modules.
 pub(in crate::command) struct Followers {

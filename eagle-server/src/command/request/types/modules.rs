@@ -3,7 +3,7 @@
 use crate::command::request::spec::Command;
 use crate::command::request::table::TYPES;
 use crate::repl::{Replacement, Rule};
-use eagle_base::config::{Config, Differences};
+use eagle_base::config::Config;
 use eagle_protocol::Family;
 use eagle_rdb::module_type::Recipient;
 use eagle_rdb::module_type::{Coding, Module};
@@ -11,7 +11,7 @@ use eagle_search::schema::TermRules;
 
 /// The modules that the dialect imitates.
 pub(in crate::command) fn family(config: &Config) -> Family {
-    Differences::of(config).modules
+    config.dialect().modules
 }
 
 /// The name and version of the module of each type that has one, with the type's commands.

@@ -120,7 +120,7 @@ impl Waiting {
                 let deadline = match at.is_ms {
                     true => blocking::milliseconds(argv[at.position], now_ms),
                     false => {
-                        blocking::seconds_in(batch.config.manners(), argv[at.position], now_ms)
+                        blocking::seconds_in(batch.config.dialect(), argv[at.position], now_ms)
                     }
                 };
                 // The owner rejects an invalid timeout at once.

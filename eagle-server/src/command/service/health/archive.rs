@@ -11,7 +11,7 @@ const BEHIND_MS: u64 = 30_000;
 const GAP_SHOWN_MS: u64 = 3_600_000;
 
 fn is_archived(case: &Case<'_>) -> bool {
-    case.node.config.added().load().archive.archive_mode && !case.node.is_standby()
+    case.node.config.load().archive.archive_mode && !case.node.is_standby()
 }
 
 pub(super) fn damaged(case: &Case<'_>) -> Option<Finding> {

@@ -4,6 +4,7 @@ use super::Case;
 use super::measure::SILENT_MS;
 use crate::command::service::foreign_keys;
 use eagle_cluster::lossless::{self, Admission};
+use eagle_cluster::outdated::WAY_OUT;
 use eagle_cluster::{NodeFlags, NodeIndex, SLOT_COUNT, Topology, TopologyNode};
 use eagle_core::store::DATABASES_MAX;
 use eagle_metrics::health::{Finding, Level, Reason, listed};
@@ -174,6 +175,15 @@ pub(super) fn silent(case: &Case<'_>) -> Option<Finding> {
     Some(Finding::warning(Reason::NodeSilent, detail).sending_away(is_cut_off))
 }
 
+/// A sentence about the nodes that are too old for this version; `None` if there are none.
+pub(super) fn outdated(case: &Case<'_>) -> Option<String> {
+    let topology = case.node.cluster.as_ref()?.topology();
+    let names = named(&topology, |index, _| topology.is_outdated(index))?;
+    Some(format!(
+        "EagleDB 0.5.0 or earlier runs at {names}, and cannot be in one cluster with this version. {WAY_OUT}"
+    ))
+}
+
 /// A cluster that was built without any replicas lacks none. With `cluster-form`, each shard should have the replicas that it names.
 pub(super) fn bare_shards(case: &Case<'_>) -> Option<Finding> {
     let topology = case.node.cluster.as_ref()?.topology();
@@ -182,7 +192,7 @@ pub(super) fn bare_shards(case: &Case<'_>) -> Option<Finding> {
     let has_replicas = topology.nodes().any(|(index, node)| {
         node.primary.is_some() || (has_failed(node) && !serving.contains(&index))
     });
-    let formation = &case.node.config.added().load().forming.cluster_form;
+    let formation = &case.node.config.load().forming.cluster_form;
     let wanted = formation
         .as_ref()
         .map_or(0, |formation| usize::from(formation.replicas));

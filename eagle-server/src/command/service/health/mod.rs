@@ -20,7 +20,7 @@ pub(crate) use losses::losses;
 pub(crate) use measure::measure_anew;
 pub use measure::{measured, watch};
 pub(crate) use replication::complete_copies;
-pub use room::{PoolRoom, pool_room};
+pub use room::pool_room;
 pub(crate) use stalls::sample_disk_waits;
 
 use crate::node::Node;
@@ -29,7 +29,6 @@ use eagle_base::clock::{steady_ms, unix_ms};
 use eagle_base::config::Config;
 use eagle_base::process::descriptors;
 use eagle_metrics::health::{Finding, Judgement, Measured, Reason, Refusals};
-use eagle_metrics::released_health::{ReleasedFinding, ReleasedJudgement, ReleasedReason};
 use std::sync::atomic::Ordering;
 
 /// What the checks look at.
@@ -83,11 +82,6 @@ const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
     archive::standby,
 ];
 
-/// What is wrong with `node` now, as far as the released reasons can say it.
-pub fn judge(node: &Node) -> ReleasedJudgement {
-    examine(node).released()
-}
-
 /// What is wrong with `node` now.
 pub(crate) fn examine(node: &Node) -> Judgement {
     let now_ms = steady_ms();
@@ -107,10 +101,6 @@ pub(crate) fn examine(node: &Node) -> Judgement {
 }
 
 /// The only finding until clients are served. There is no node while the pool is being opened.
-pub fn starting(node: Option<&Node>) -> ReleasedFinding {
-    not_serving(node).released_as(ReleasedReason::Starting)
-}
-
 pub(crate) fn not_serving(node: Option<&Node>) -> Finding {
     let detail = match node.and_then(|node| node.loading.current()) {
         Some(progress) => format!("It has loaded {:.0} % of its files.", progress.percent()),
@@ -272,7 +262,10 @@ fn restricted_login(case: &Case<'_>) -> Option<Finding> {
 }
 
 fn differences(case: &Case<'_>) -> Option<Finding> {
-    let detail = case.node.services().measured.differences();
+    let mut detail = case.node.services().measured.differences();
+    if let Some(outdated) = cluster::outdated(case) {
+        detail = format!("{outdated} {detail}").trim_end().to_owned();
+    }
     (!detail.is_empty()).then(|| Finding::warning(Reason::NodesDiffer, detail))
 }
 

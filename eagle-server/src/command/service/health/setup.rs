@@ -46,9 +46,8 @@ fn digest_of(name: &[u8], user: &User) -> u64 {
 }
 
 pub(super) fn of(node: &Node, users: &mut Users) -> Setup {
-    let settings = node.config.settings();
-    let config = &settings.config;
-    let is_turned_off = settings.added.lossless.cluster_lossless == Some(LosslessMode::No);
+    let config = &node.config.snapshot();
+    let is_turned_off = config.lossless.cluster_lossless == Some(LosslessMode::No);
     let can_take_over = step_down::can_write(node) && !config.cluster.cluster_replica_no_failover;
     let figures = [
         (CAN_TAKE_OVER, u64::from(can_take_over)),
@@ -74,7 +73,7 @@ pub(super) fn of(node: &Node, users: &mut Users) -> Setup {
     ];
     let digests = COMPARED.map(|(name, ..)| {
         let directive = find(name.as_bytes()).expect("it is a directive");
-        (name, xxh3_64(&settings.show(directive)))
+        (name, xxh3_64(&config.show(directive)))
     });
     Setup::new(figures.into_iter().chain(digests))
 }

@@ -166,8 +166,12 @@ impl<'a> Attempt<'a> {
         self.work_until(|this| this.heard.pause)?;
         self.job.advance(Phase::Ready);
         self.work_until(|this| !this.cluster.jobs.prevents_pause.load(Relaxed))?;
-        let added = self.node.config.added();
-        let unsent_max = added.load().moves.slot_migration_max_failover_repl_bytes;
+        let unsent_max = self
+            .node
+            .config
+            .load()
+            .moves
+            .slot_migration_max_failover_repl_bytes;
         self.catch_up(unsent_max.unwrap_or(u64::MAX))?;
         for _ in 0..PROBES_MAX {
             if unsent_max != Some(0) || !self.heard.capability || self.probe()? <= LAG_MAX {

@@ -58,8 +58,8 @@ pub(super) fn run(node: &Node, cluster: &Arc<Cluster>, job: &Job) {
 
 /// How often a job may send its keys again.
 pub(super) fn retries_max(node: &Node) -> u32 {
-    let added = node.config.added().load();
-    added.moves.cluster_slot_migration_retries
+    let config = node.config.load();
+    config.moves.cluster_slot_migration_retries
 }
 
 fn retry(job: &Job, why: String) {
@@ -147,8 +147,8 @@ fn settle(
 
 /// How long the target may take to claim granted slots. As in Valkey, a manual failover's pause is a limit too.
 fn handover_time_max(node: &Node) -> Duration {
-    let (config, added) = (node.config.load(), node.config.added().load());
-    let failover_ms = 2 * added.heartbeats.cluster_manual_failover_timeout;
+    let config = node.config.load();
+    let failover_ms = 2 * config.heartbeats.cluster_manual_failover_timeout;
     let pause_ms = config.cluster.cluster_slot_migration_write_pause_timeout;
     Duration::from_millis(pause_ms.min(failover_ms))
 }

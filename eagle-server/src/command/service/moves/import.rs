@@ -56,7 +56,7 @@ pub(super) fn run(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Job) {
 fn claim(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Job) -> Result<(), Failure> {
     // Write a time mark into the replication stream, so that the archive notices this migration. Migrating empty slots causes no write. If
     // the archive missed the migration, a standby that follows the archive would need a full reload.
-    if node.config.added().load().archive.archive_mode {
+    if node.config.load().archive.archive_mode {
         node.mark_idle_stream(MARK_WAIT_MAX);
     }
     safety::secure(node, cluster, job, Part::Keys)?;

@@ -7,7 +7,6 @@
 
 use crate::node::Node;
 use eagle_base::clock::steady_ms;
-use eagle_base::config::Differences;
 use eagle_base::propagation::request;
 use eagle_cluster::moves::{Job, Phase, Role, parse_ranges, ranges_text};
 use eagle_cluster::{Cluster, NodeId};
@@ -54,9 +53,7 @@ impl Listing {
             return self.told.clear();
         }
         // While writes are paused, the stream must not grow.
-        if Differences::of(&node.config.load()).replicas_list_imports
-            && node.pause.present().is_none()
-        {
+        if node.dialect().replicas_list_imports && node.pause.present().is_none() {
             self.tell(node, of_role(Role::Target), now_ms);
         }
     }

@@ -16,8 +16,8 @@ use std::sync::Arc;
 
 /// Whether replicas get each CLUSTER SETSLOT, also one without a TIMEOUT.
 pub(in crate::command) fn shares_open_slots(node: &Node) -> bool {
-    node.config.load().manners().sends_set_slot_to_replicas
-        || (node.config.added().load().lossless.cluster_lossless)
+    node.dialect().sends_set_slot_to_replicas
+        || (node.config.load().lossless.cluster_lossless)
             .is_some_and(|mode| mode != LosslessMode::No)
 }
 

@@ -28,7 +28,7 @@ pub(crate) fn ask(
     offer: &ReplicaOffer,
 ) -> Option<impl Future<Output = ()> + use<>> {
     let port = u16::try_from(offer.port).ok().filter(|port| *port != 0)?;
-    let is_wanted = node.config.added().load().replication.repl_ask_replicas;
+    let is_wanted = node.config.load().replication.repl_ask_replicas;
     if !is_wanted || !offer.takes_new_ids || offer.is_eagledb {
         return None;
     }
@@ -94,7 +94,7 @@ pub(super) fn bar_incomplete(node: &Node) {
         Some(_) => Bar::ForElections,
         None => Bar::ForSentinels,
     };
-    if !node.config.added().load().replication.repl_bar_incomplete {
+    if !node.config.load().replication.repl_bar_incomplete {
         return;
     }
     for replica in node.replicas.all() {

@@ -154,13 +154,7 @@ fn publish(node: &Node, event: &SentinelEvent) {
 /// Closes a client's connection after its reply, so that the client asks a sentinel for the primary again. Call this after this node has
 /// refused the client's request because of the cluster's state.
 pub(crate) fn send_away(node: &Node, client: &ClientInfo) {
-    let is_on = !node
-        .config
-        .added()
-        .load()
-        .sentinel
-        .cluster_sentinel_name
-        .is_empty();
+    let is_on = !node.config.load().sentinel.cluster_sentinel_name.is_empty();
     if is_on && !client.is_node() && steady_ms().abs_diff(client.connected_at_ms) >= STAY_MIN_MS {
         client.end_after_reply();
         node.services().sentinel_clients.lock().has_refused = true;

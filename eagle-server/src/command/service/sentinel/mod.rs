@@ -42,13 +42,7 @@ pub(crate) enum NoService {
 
 impl Service {
     pub fn of(node: &Node) -> Result<Service, NoService> {
-        let name = node
-            .config
-            .added()
-            .load()
-            .sentinel
-            .cluster_sentinel_name
-            .clone();
+        let name = node.config.load().sentinel.cluster_sentinel_name.clone();
         let cluster = node.cluster.as_ref().filter(|_| !name.is_empty());
         let topology = Arc::clone(&cluster.ok_or(NoService::IsOff)?.topology());
         match topology.serving()[..] {
@@ -159,7 +153,7 @@ impl Service {
 
 /// Returns true if the node answers as a sentinel on a separate port (`cluster-sentinel-port`).
 pub(crate) fn has_port(node: &Node) -> bool {
-    node.config.added().load().sentinel.cluster_sentinel_port != 0
+    node.config.load().sentinel.cluster_sentinel_port != 0
 }
 
 /// Returns true if this node is the primary of a shard that serves Sentinel clients, and no slot is being migrated. The node then has all

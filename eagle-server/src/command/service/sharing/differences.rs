@@ -24,7 +24,7 @@ pub(super) fn own_value(node: &Node, state: &State, key: &Key) -> Option<Option<
     let entry = state.catalogue().get(key)?;
     let shared = entry.value.as_deref();
     if key.0 == Kind::Setting {
-        let own = node.config.settings().show(directive::find(&key.1)?);
+        let own = node.config.snapshot().show(directive::find(&key.1)?);
         return (own != shared?).then_some(Some(own));
     }
     let is_later = state.edits.is_later(key, entry.version);

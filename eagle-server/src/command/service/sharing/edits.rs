@@ -183,7 +183,7 @@ pub(super) fn start(node: &Node, state: &mut State, recorded: Option<Catalogue>)
     }
     if let Some(recorded) = recorded {
         // The digest of a user depended on the dialect, so only a missing user is certain.
-        let settings = node.config.settings();
+        let settings = node.config.snapshot();
         let is_changed = |key: &Key, digest: &[u8]| match directive::find(&key.1) {
             _ if key.0 == Kind::User => !values.contains_key(key),
             row => row.is_some_and(|row| xxh3_64(&settings.show(row)).to_be_bytes() != digest),

@@ -6,7 +6,7 @@ use crate::command::service::foreign_nodes;
 use crate::node::Node;
 use crate::node::services::BusSecrets;
 use eagle_base::clock::steady_ms;
-use eagle_base::config::Settings;
+use eagle_base::config::Config;
 use eagle_base::config::kind::Secret;
 use eagle_base::config::topic::preset::Preset;
 use eagle_base::whole_file::{Draft, sync_folder};
@@ -33,23 +33,23 @@ pub(crate) fn follow_password(node: &Arc<Node>) {
     let is_named = |name| texts::known().configuration.names(name);
     let named = ["cluster-bus-secret", "cluster-sharing"].map(is_named);
     node.services().bus_secrets.lock().is_named = named[0];
-    node.config.on_apply_added(&["requirepass"], move |change| {
+    node.config.on_apply(&["requirepass"], move |change| {
         let is_set = |name: &str| change.directives.iter().any(|it| it.name == name);
         let (old, new) = (change.old, &mut *change.new);
         let (before, after) = (old.implied(), new.implied());
-        let masterauth = |settings: &Settings| settings.config.replication.masterauth.clone();
+        let masterauth = |config: &Config| config.replication.masterauth.clone();
         if !is_set("masterauth") && masterauth(old) == masterauth(&before) {
-            new.config.replication.masterauth = masterauth(&after);
+            new.replication.masterauth = masterauth(&after);
         }
         let must_stay =
-            secret_of(&after).is_empty() && new.added.bus_secret.cluster_bus_port_protected_mode;
+            secret_of(&after).is_empty() && new.bus_secret.cluster_bus_port_protected_mode;
         if is_set("cluster-bus-secret") || !is_derived(old, named[0]) || must_stay {
             return Ok(());
         }
-        new.added.bus_secret.cluster_bus_secret = secret_of(&after).clone();
-        let shares = |settings: &Settings| settings.added.sharing.cluster_sharing;
+        new.bus_secret.cluster_bus_secret = secret_of(&after).clone();
+        let shares = |config: &Config| config.sharing.cluster_sharing;
         if !named[1] && !is_set("cluster-sharing") && shares(old) == shares(&before) {
-            new.added.sharing.cluster_sharing = shares(&new.implied());
+            new.sharing.cluster_sharing = shares(&new.implied());
         }
         Ok(())
     });
@@ -57,14 +57,14 @@ pub(crate) fn follow_password(node: &Arc<Node>) {
 
 /// Applies the bus secrets now, and again whenever the configuration changes. Call this before the first bus link is opened.
 pub(super) fn start(node: &Arc<Node>, cluster: &Cluster) {
-    let settings = node.config.settings();
-    let stored = std::fs::read(file(&settings)).ok();
+    let config = node.config.snapshot();
+    let stored = std::fs::read(file(&config)).ok();
     let stored = stored.and_then(|bytes| Keyring::of_stored(&bytes));
-    let keyring = stored.unwrap_or_else(|| Keyring::new(secret_of(&settings).clone()));
+    let keyring = stored.unwrap_or_else(|| Keyring::new(secret_of(&config).clone()));
     node.services().bus_secrets.lock().keyring = keyring;
-    apply(node, cluster, &settings, false);
+    apply(node, cluster, &config, false);
     let weak = Arc::downgrade(node);
-    node.config.on_apply_added(DIRECTIVES, move |change| {
+    node.config.on_apply(DIRECTIVES, move |change| {
         if let Some(node) = weak.upgrade()
             && let Some(cluster) = &node.cluster
         {
@@ -81,22 +81,22 @@ pub(super) fn start(node: &Arc<Node>, cluster: &Cluster) {
     });
 }
 
-fn secret_of(settings: &Settings) -> &Secret {
-    &settings.added.bus_secret.cluster_bus_secret
+fn secret_of(config: &Config) -> &Secret {
+    &config.bus_secret.cluster_bus_secret
 }
 
 /// Whether the bus secret is what a preset makes of the password. Without a password that is none, unless the directive `is_named`.
-fn is_derived(settings: &Settings, is_named: bool) -> bool {
-    settings.added.preset.preset != Preset::None
-        && settings.config.cluster.cluster_enabled
-        && !(is_named && secret_of(settings).is_empty())
-        && secret_of(settings) == secret_of(&settings.implied())
+fn is_derived(config: &Config, is_named: bool) -> bool {
+    config.preset.preset != Preset::None
+        && config.cluster.cluster_enabled
+        && !(is_named && secret_of(config).is_empty())
+        && secret_of(config) == secret_of(&config.implied())
 }
 
 pub(super) fn follows_password(node: &Node) -> bool {
     let is_named = node.services().bus_secrets.lock().is_named;
-    node.config.added().load().preset.preset != Preset::None
-        && is_derived(&node.config.settings(), is_named)
+    node.config.load().preset.preset != Preset::None
+        && is_derived(&node.config.snapshot(), is_named)
 }
 
 pub(super) fn keyring(node: &Node) -> Keyring {
@@ -114,22 +114,16 @@ pub(super) fn is_of_former_password(node: &Node) -> bool {
         && follows_password(node)
 }
 
-fn file(settings: &Settings) -> PathBuf {
-    let config = &settings.config;
+fn file(config: &Config) -> PathBuf {
     Path::new(&config.process.dir).join(format!("{}.secret", config.cluster.cluster_config_file))
 }
 
 /// Passes the current secrets to the cluster bus. If `switches` is true, the node uses only the configured secret from now on.
-pub(in crate::command) fn apply(
-    node: &Node,
-    cluster: &Cluster,
-    settings: &Settings,
-    switches: bool,
-) {
-    let configured = &settings.added.bus_secret;
-    let (wanted, second) = (secret_of(settings), &configured.cluster_bus_second_secret);
+pub(in crate::command) fn apply(node: &Node, cluster: &Cluster, config: &Config, switches: bool) {
+    let configured = &config.bus_secret;
+    let (wanted, second) = (secret_of(config), &configured.cluster_bus_second_secret);
     let mut held = node.services().bus_secrets.lock();
-    let is_derived = is_derived(settings, held.is_named);
+    let is_derived = is_derived(config, held.is_named);
     let keyring = &mut held.keyring;
     // A secret that somebody has named is turned on and off by `cluster-bus-secret-required`.
     let is_toggled = !is_derived && (wanted.is_empty() || keyring.is_open());
@@ -146,12 +140,12 @@ pub(in crate::command) fn apply(
             && !foreign_nodes::are_admitted(node),
     };
     secret::apply(cluster, &secrets);
-    store_keyring(&mut held, settings);
+    store_keyring(&mut held, config);
 }
 
-fn store_keyring(held: &mut BusSecrets, settings: &Settings) {
-    let (path, keyring) = (file(settings), &held.keyring);
-    let is_needed = keyring.is_changing() || is_derived(settings, held.is_named);
+fn store_keyring(held: &mut BusSecrets, config: &Config) {
+    let (path, keyring) = (file(config), &held.keyring);
+    let is_needed = keyring.is_changing() || is_derived(config, held.is_named);
     let stored = is_needed.then(|| keyring.stored());
     edits::note_stored(&mut held.store_error, &path, store(&path, stored.as_ref()));
 }
@@ -160,7 +154,7 @@ fn store_keyring(held: &mut BusSecrets, settings: &Settings) {
 pub(super) fn store_again(node: &Node) -> Option<String> {
     let held = || node.services().bus_secrets.lock();
     held().store_error.as_ref()?;
-    (node.config).between_changes(|| store_keyring(&mut held(), &node.config.settings()));
+    (node.config).between_changes(|| store_keyring(&mut held(), &node.config.snapshot()));
     held().store_error.clone()
 }
 
@@ -205,6 +199,6 @@ pub(super) fn follow(node: &Node, cluster: &Cluster, before: &Keyring) {
             false => tracing::warn!("The change of the bus secret has ended"),
         }
         drop(held);
-        apply(node, cluster, &node.config.settings(), false);
+        apply(node, cluster, &node.config.snapshot(), false);
     });
 }

@@ -85,7 +85,7 @@ pub(super) fn rewrite(
             texts.other_with_user(&[start, name].concat()).is_none()
         });
     }
-    (node.config).rewrite_among(texts, file, [&roles, &users], forces_all)?;
+    (node.config).rewrite(texts, file, [&roles, &users], forces_all)?;
     let changed = known.other_users.iter().filter_map(|(name, digest)| {
         let text = texts.other_with_user(name)?;
         let rules = node.acl.rules_of(name).unwrap_or_default();

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(super) fn is_on(node: &Node) -> bool {
-    node.config.added().load().sharing.cluster_sharing
+    node.config.load().sharing.cluster_sharing
 }
 
 /// Records the changes of one command. No other change of a shared value happens while it exists.
@@ -45,14 +45,7 @@ impl<'a> Recorder<'a> {
         if topology.serving().is_empty() && topology.nodes().count() == 1 {
             return Ok(None);
         }
-        if node
-            .config
-            .added()
-            .load()
-            .bus_secret
-            .cluster_bus_secret
-            .is_empty()
-        {
+        if node.config.load().bus_secret.cluster_bus_secret.is_empty() {
             return Err(CommandError::new(
                 "ERR cluster-sharing needs a cluster-bus-secret, or this change could not reach other nodes",
             ));
@@ -197,7 +190,7 @@ fn follows_password(node: &Node, state: &State, key: &Key, version: Version) -> 
     *key == setting("masterauth")
         && state.edits.is_later(&PASSWORD, version)
         && user.is_none_or(|entry| entry.value.as_ref().is_none_or(Bytes::is_empty))
-        && crate::repl::follow::is_password_derived(&node.config.settings())
+        && crate::repl::follow::is_password_derived(&node.config.snapshot())
 }
 
 /// Keeps and logs the reason why a value is not in force.

@@ -21,7 +21,7 @@ use crate::command::service::saving;
 use crate::node::{Node, unix_ms};
 use crate::repl::follow::{Length, Payload};
 use crate::repl::{Identity, Link, nameless};
-use eagle_base::config::topic::SyncLoad;
+use eagle_base::config::topic::DisklessLoad;
 use eagle_core::pmem::MediumKind;
 use eagle_core::store::{Access, DATABASES_MAX, StoreError, TrashLeft};
 use eagle_metrics::process::available_bytes;
@@ -46,13 +46,13 @@ pub(super) fn take_over(
 ) -> io::Result<u8> {
     let starts_over = course == Course::StartOver;
     let config = node.config.snapshot();
-    let mode = node.config.added().load().replication.repl_diskless_load;
+    let mode = node.config.load().replication.repl_diskless_load;
     let is_empty = node.keyspace.is_empty();
     let is_direct = match mode {
         _ if starts_over => true,
-        SyncLoad::Disabled => false,
-        SyncLoad::OnEmptyDb => is_empty,
-        SyncLoad::SwapDb | SyncLoad::FlushDb => true,
+        DisklessLoad::Disabled => false,
+        DisklessLoad::OnEmptyDb => is_empty,
+        DisklessLoad::SwapDb | DisklessLoad::FlushDb => true,
     };
     let to = if is_direct { "to parser" } else { "to disk" };
     match payload.length() {
@@ -73,7 +73,7 @@ pub(super) fn take_over(
         let shown_bytes = if bytes == u64::MAX { 0 } else { bytes };
         let is_known = node.history.identity().id == id;
         let load_guard = match mode {
-            SyncLoad::SwapDb if is_known && !starts_over => {
+            DisklessLoad::SwapDb if is_known && !starts_over => {
                 node.loading.begin_aside(shown_bytes, now_s)
             }
             _ => node.loading.begin(shown_bytes, quiet_bytes, now_s),

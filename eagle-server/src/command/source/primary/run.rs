@@ -170,7 +170,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     let mut wire = Wire::dial(link, dialing)?;
     tracing::info!("MASTER <-> REPLICA sync started");
     link.set_phase(LinkPhase::Handshake);
-    let is_derived = crate::repl::follow::is_password_derived(&node.config.settings());
+    let is_derived = crate::repl::follow::is_password_derived(&node.config.snapshot());
     let former = is_derived.then(|| crate::command::sharing::former_passwords(node));
     let mut primary = introduce(&mut wire, &introduction(&config), former.as_deref())?;
     let cluster = node.cluster.as_ref().filter(|_| !link.leaves_cluster());

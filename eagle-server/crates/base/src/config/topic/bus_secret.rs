@@ -1,6 +1,6 @@
 //! The secret that admits nodes to the cluster bus.
 
-use crate::config::Settings;
+use crate::config::Config;
 use crate::config::directive::topic;
 use crate::config::kind::{Line, Password, Reject, Secret, ValueSyntax, YesNo};
 
@@ -45,8 +45,8 @@ impl ValueSyntax<Secret> for LongSecret {
 }
 
 /// Fails if `cluster-bus-port-protected-mode` forbids these settings, as any host could use the bus.
-pub(in crate::config) fn check_protection(settings: &Settings) -> Result<(), Reject> {
-    let (config, own) = (&settings.config, &settings.added.bus_secret);
+pub(in crate::config) fn check_protection(config: &Config) -> Result<(), Reject> {
+    let own = &config.bus_secret;
     let has_secret =
         own.cluster_bus_secret_required && !own.cluster_bus_secret.as_bytes().is_empty();
     let is_open = config.cluster.cluster_enabled && !config.tls.tls_cluster && !has_secret;

@@ -26,5 +26,4 @@ topic! {
     proto_max_bulk_len: u64 = 512 << 20, "proto-max-bulk-len", memory(1 << 20, LONG_MAX);
     /// Keys remembered for client-side caching; 0 sets no bound.
     tracking_table_max_keys: u64 = 1_000_000, "tracking-table-max-keys", int(0, LONG_MAX);
-    @end_of_config
 }

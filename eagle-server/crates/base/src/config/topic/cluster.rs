@@ -125,7 +125,6 @@ topic! {
     /// The most connections to other nodes that serve one client alone, while it is blocked or watches keys.
     cluster_proxy_dedicated_connections: u32 = 1000,
         "cluster-proxy-dedicated-connections", int(0, INT_MAX), OWN;
-    @end_of_config
 }
 
 /// Accepts an address that fits into a bus message and into `nodes.conf`. The errors are those of Valkey.

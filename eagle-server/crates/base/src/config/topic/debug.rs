@@ -28,5 +28,4 @@ topic! {
     /// What to do when a replicated or replayed command fails.
     propagation_error_behavior: PropagationError = PropagationError::Ignore,
         "propagation-error-behavior", OneOf, INERT;
-    @end_of_config
 }

@@ -34,7 +34,6 @@ topic! {
     stream_node_max_bytes: u64 = 4096, "stream-node-max-bytes", memory(0, LONG_MAX);
     /// Entries of one packed node of a stream; 0 sets no bound.
     stream_node_max_entries: u64 = 100, "stream-node-max-entries", int(0, LONG_MAX);
-    @end_of_config
     /// Seconds for which a stream remembers a message of an idempotent producer, unless XCFGSET says otherwise.
     stream_idmp_duration: u32 = 100, "stream-idmp-duration", int(1, 86_400), LATER;
     /// Messages that a stream remembers of each producer, unless XCFGSET says otherwise.

@@ -3,8 +3,6 @@
 //! They are accepted, checked and shown, so that configuration files and tools keep working; if one is not at its
 //! default, the server logs once that it has no effect. They concern Redis's allocator, its I/O threads and child processes, incremental
 //! rehashing, and OpenSSL.
-//!
-//! `locale-collate` and `list-compress-depth` do have an effect. They stand here because their fields are part of the released struct.
 
 use crate::config::directive::topic;
 use crate::config::kind::{INT_MAX, LONG_MAX, PORT, TEXT, YesNo, int, memory};
@@ -34,9 +32,6 @@ topic! {
     active_defrag_cycle_us: u32 = 500, "active-defrag-cycle-us", int(0, 100_000), INERT, LATER;
     /// The pool has a seed of its own, which stays the same across restarts.
     hash_seed: String = String::new(), "hash-seed", TEXT, IMMUTABLE, INERT, LATER;
-    /// The locale, such as `en_US.UTF-8`, in whose order SORT ALPHA and scripts compare strings. If it is empty, they compare bytes,
-    /// whatever `LANG` is.
-    locale_collate: String = String::new(), "locale-collate", TEXT, LATER;
     /// Clients are served by TCP, TLS and Unix sockets only.
     mptcp: bool = false, "mptcp", YesNo, IMMUTABLE, INERT, LATER;
     rdma_bind: String = String::new(), "rdma-bind", TEXT, INERT, LATER;
@@ -49,14 +44,11 @@ topic! {
     /// being killed.
     lua_enable_insecure_api: bool = false,
         "lua-enable-insecure-api", YesNo, HIDDEN, PROTECTED, INERT, LATER;
-    /// Unless this is 0, long lists are compressed even with `compression no`, except for this many chunks at each end (at most 64).
-    list_compress_depth: u32 = 0, "list-compress-depth", int(0, INT_MAX);
     /// TLS key exchange uses only elliptic curves.
     tls_dh_params_file: String = String::new(), "tls-dh-params-file", TEXT, INERT;
     crash_memcheck_enabled: bool = true, "crash-memcheck-enabled", YesNo, INERT;
     watchdog_period: u32 = 0, "watchdog-period", int(0, INT_MAX), HIDDEN, INERT;
     lua_enable_deprecated_api: bool = false, "lua-enable-deprecated-api", YesNo, HIDDEN, IMMUTABLE, INERT;
-    @end_of_config
     /// A damaged append-only file is never cut without the operator.
     aof_load_corrupt_tail_max_size: u64 = 0, "aof-load-corrupt-tail-max-size", int(0, LONG_MAX), INERT, LATER;
     /// Arrays have one form in the pool.

@@ -7,7 +7,7 @@ use crate::config::kind::{
 
 choices! {
     /// Which keys are evicted first.
-    pub enum Policy {
+    pub enum EvictionPolicy {
         VolatileLru = "volatile-lru",
         VolatileLfu = "volatile-lfu",
         VolatileRandom = "volatile-random",
@@ -27,24 +27,7 @@ choices! {
 }
 
 choices! {
-    /// A simplified view of `maxmemory-policy` that only tells how keys are ranked. The LRM policies appear here as LRU, and the density
-    /// policies as LFU.
-    pub enum EvictionPolicy {
-        VolatileLru = "volatile-lru",
-        VolatileLfu = "volatile-lfu",
-        VolatileRandom = "volatile-random",
-        VolatileTtl = "volatile-ttl",
-        AllkeysLru = "allkeys-lru",
-        AllkeysLfu = "allkeys-lfu",
-        AllkeysRandom = "allkeys-random",
-        /// Writes that need memory are refused.
-        NoEviction = "noeviction",
-    }
-}
-
-choices! {
     /// The values of `compression` and `string-compression`, which select the values that are stored compressed.
-    #[non_exhaustive]
     pub enum StringCompression {
         /// No further strings are compressed. Strings that are already compressed stay so.
         No = "no",
@@ -63,15 +46,27 @@ impl EvictionPolicy {
         use EvictionPolicy::*;
         matches!(
             self,
-            VolatileLru | VolatileLfu | VolatileRandom | VolatileTtl
+            VolatileLru
+                | VolatileLfu
+                | VolatileRandom
+                | VolatileTtl
+                | VolatileLrm
+                | VolatileDensity
         )
     }
 
-    /// Whether the policy uses access frequency instead of access time.
-    pub fn is_lfu(self) -> bool {
+    /// Whether keys are ranked by the time of their last use: the LRU and LRM policies.
+    pub fn ranks_by_time(self) -> bool {
+        use EvictionPolicy::*;
+        matches!(self, VolatileLru | AllkeysLru | VolatileLrm | AllkeysLrm)
+    }
+
+    /// Whether keys are ranked by how often they are used: the LFU and density policies.
+    pub fn ranks_by_frequency(self) -> bool {
+        use EvictionPolicy::*;
         matches!(
             self,
-            EvictionPolicy::VolatileLfu | EvictionPolicy::AllkeysLfu
+            VolatileLfu | AllkeysLfu | VolatileDensity | AllkeysDensity
         )
     }
 }
@@ -83,7 +78,7 @@ topic! {
     /// Bytes of data at which eviction begins; 0 sets no bound.
     maxmemory: u64 = 0, "maxmemory", memory(0, SIZE_MAX);
     /// Which keys are evicted first.
-    maxmemory_policy: EvictionPolicy = EvictionPolicy::NoEviction, "maxmemory-policy", OneOf;
+    maxmemory_policy: EvictionPolicy = EvictionPolicy::NoEviction, "maxmemory-policy", OneOfFirst(8);
     /// Keys sampled for one eviction.
     maxmemory_samples: u32 = 5, "maxmemory-samples", int(1, INT_MAX);
     /// How long one command may spend on eviction, 0 (least) to 100 (without bound).
@@ -115,12 +110,12 @@ topic! {
     active_defrag_cycle_max: u32 = 25, "active-defrag-cycle-max", int(1, 99);
     /// No effect: defragmentation does not move large collections.
     active_defrag_max_scan_fields: u64 = 1000, "active-defrag-max-scan-fields", int(1, LONG_MAX), INERT;
-    @end_of_config
-    maxmemory_policy: Policy = Policy::NoEviction, "maxmemory-policy", OneOfFirst(8);
     /// Compress cold strings, collections, streams and JSON documents. Also sets `string-compression`. `undo` expands all values again; `all`
     /// is for tests.
     compression: StringCompression = StringCompression::No, "compression", OneOf, OWN;
     /// Like `compression`, but it turns compression on only for strings. `undo` applies to all types, and so does `no`, except for
     /// `list-compress-depth`.
     string_compression: StringCompression = StringCompression::No, "string-compression", OneOf, OWN;
+    /// Unless this is 0, long lists are compressed even with `compression no`, except for this many chunks at each end (at most 64).
+    list_compress_depth: u32 = 0, "list-compress-depth", int(0, INT_MAX);
 }

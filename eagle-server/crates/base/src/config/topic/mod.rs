@@ -1,6 +1,6 @@
 //! All directives by topic. Each file declares the typed fields, their defaults and their rows of the table.
 //!
-//! A new directive is one line at the end of its topic's block.
+//! A new directive is one line in its topic's block.
 
 pub mod archive;
 pub mod budget;
@@ -36,7 +36,7 @@ pub use cluster::{Cluster, EndpointType, ProxyScope, Routing, RoutingClient};
 pub use debug::{Debug, PropagationError};
 pub use encoding::Encoding;
 pub use inert::Inert;
-pub use memory::{EvictionPolicy, Memory, Policy, StringCompression};
+pub use memory::{EvictionPolicy, Memory, StringCompression};
 pub use monitoring::{Monitoring, ShowKeys};
 pub use network::Network;
 pub use persistence::{Fsync, Persistence, VersionCheck};
@@ -44,24 +44,55 @@ pub use pool::{POOL_NAME, Pool, PoolLog, SNAPSHOT_NAME, pool_beside};
 pub use process::{
     Assignment, LogFormat, LogLevel, LogTime, OomScoreAdjust, Process, Supervision, SyslogFacility,
 };
-pub use replication::{DisklessLoad, OldestRedis, Replication, SanitizeDump, SyncLoad};
+pub use replication::{DisklessLoad, OldestRedis, Replication, SanitizeDump};
 pub use security::{Permission, PubsubDefault, Security};
 pub use tls::{CertificateUser, ClientCertificates, MetricsTls, Tls};
 
 use super::directive::Directive;
 
 macro_rules! topics {
-    ($($topic:ident)+) => {
-        /// The values that [`Config`](super::Config) has no field for. This type is not released, so all its topics can grow.
+    ($($topic:ident: $type:ident,)+) => {
+        /// All values, by topic. Each field of a topic has the name of its directive.
         #[derive(Clone, Debug, Default, PartialEq)]
-        pub struct Added { $(pub $topic: $topic::Added,)+ }
+        pub struct Config {
+            $(pub $topic: $topic::$type,)+
+            /// A command that took fewer microseconds than this needs no command log entry, latency sample or per-client count.
+            /// Derived from the directives, so that most commands need only one comparison.
+            pub noted_from_us: u64,
+        }
 
-        /// The rows of every topic: those for `Config`, and those for [`Added`].
-        pub(super) static ALL: &[(&[Directive], &[Directive])] = &[$(($topic::CONFIG_ROWS, $topic::ROWS),)+];
+        /// The rows of every topic.
+        pub(super) static ALL: &[&[Directive]] = &[$($topic::ROWS,)+];
     };
 }
 
 topics! {
-    network clients tls security process memory pool persistence replication cluster encoding monitoring debug inert
-    budget bus_secret filters forming heartbeats lossless moves rebalancing series search sharing archive sentinel preset
+    network: Network,
+    clients: Clients,
+    tls: Tls,
+    security: Security,
+    process: Process,
+    memory: Memory,
+    pool: Pool,
+    persistence: Persistence,
+    replication: Replication,
+    cluster: Cluster,
+    encoding: Encoding,
+    monitoring: Monitoring,
+    debug: Debug,
+    inert: Inert,
+    budget: Budget,
+    bus_secret: BusSecret,
+    filters: Filters,
+    forming: Forming,
+    heartbeats: Heartbeats,
+    lossless: Lossless,
+    moves: Moves,
+    rebalancing: Rebalancing,
+    series: Series,
+    search: Search,
+    sharing: Sharing,
+    archive: Archive,
+    sentinel: Sentinel,
+    preset: Presets,
 }

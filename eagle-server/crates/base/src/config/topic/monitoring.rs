@@ -41,7 +41,6 @@ topic! {
     metrics_show_keys: ShowKeys = ShowKeys::Auto, "metrics-show-keys", OneOf, OWN;
     /// Which keyspace events are published.
     notify_keyspace_events: EventClasses = EventClasses::default(), "notify-keyspace-events", EventLetters;
-    @end_of_config
     /// Arguments of an entry of the slow log, including the note about the rest.
     slowlog_entry_max_argc: u32 = 32, "slowlog-entry-max-argc", int(2, INT_MAX), LATER;
     /// Bytes of an argument in the slow log.

@@ -32,5 +32,4 @@ topic! {
     metrics_port: u16 = 0, "metrics-port", PORT, IMMUTABLE, OWN;
     /// Address of the metrics and health pages.
     metrics_bind: String = "127.0.0.1".to_owned(), "metrics-bind", TEXT, IMMUTABLE, OWN;
-    @end_of_config
 }

@@ -74,7 +74,6 @@ topic! {
     aof_timestamp_enabled: bool = false, "aof-timestamp-enabled", YesNo;
     /// Keep append-only files that the manifest no longer lists.
     aof_disable_auto_gc: bool = false, "aof-disable-auto-gc", YesNo;
-    @end_of_config
 }
 
 fn is_file_name(name: &str) -> bool {

@@ -50,7 +50,6 @@ topic! {
     pool_log: PoolLog = PoolLog::Auto, "pool-log", OneOf, OWN;
     /// How much of the stream to keep at least; never less than `repl-backlog-size`.
     pool_log_size: u64 = 8 << 20, "pool-log-size", memory(1 << 16, 512 << 20), OWN;
-    @end_of_config
     /// Keep checksums in the pool, so that damage on the disk is noticed. Without them, release 0.2.0 can open it.
     pool_checksums: bool = true, "pool-checksums", YesNo, IMMUTABLE, OWN;
     /// Seconds for which a block must be unchanged to get its checksum, and between two background checks.

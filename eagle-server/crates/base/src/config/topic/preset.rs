@@ -1,8 +1,8 @@
 //! The directive `preset`, which selects a different set of defaults: one for durable data, and one for a cache.
 //!
-//! The values here are part of the released interface. Nodes of different releases must also derive the same bus secret.
+//! Users rely on the values here. Nodes of different releases must derive the same bus secret.
 
-use crate::config::Settings;
+use crate::config::Config;
 use crate::config::cache_size::CacheSize;
 use crate::config::directive::topic;
 use crate::config::kind::{OneOf, Secret, choices};
@@ -33,15 +33,15 @@ const IN_CLUSTER: &[(&str, &str)] = &[
     ("shutdown-on-sigterm", "failover"),
 ];
 
-impl Settings {
+impl Config {
     /// Sets the defaults of the preset that `given` selects, but only for the directives for which `is_unset` returns true. Some of these
     /// defaults depend on other values in `given`.
     pub(in crate::config) fn take_preset(
         &mut self,
-        given: &Settings,
+        given: &Config,
         is_unset: &impl Fn(&str) -> bool,
     ) {
-        let in_cluster = match given.added.preset.preset {
+        let in_cluster = match given.preset.preset {
             Preset::None => return,
             Preset::Durable => {
                 self.take(&[("appendonly", "yes")], is_unset);
@@ -50,16 +50,13 @@ impl Settings {
             Preset::Cache => {
                 self.take(&[("maxmemory-policy", "allkeys-density")], is_unset);
                 self.take(
-                    &[(
-                        "maxmemory",
-                        &CacheSize::of(&given.config).maxmemory.to_string(),
-                    )],
+                    &[("maxmemory", &CacheSize::of(given).maxmemory.to_string())],
                     is_unset,
                 );
-                let log_bytes = cache_log_bytes(given.config.memory.maxmemory);
+                let log_bytes = cache_log_bytes(given.memory.maxmemory);
                 self.take(&[("pool-log-size", &log_bytes.to_string())], is_unset);
                 if is_unset("save") {
-                    self.config.persistence.save.clear();
+                    self.persistence.save.clear();
                 }
                 ("cluster-replica-validity-factor", "0")
             }
@@ -68,22 +65,22 @@ impl Settings {
             &[("dialect", "redis-8.8"), ("compression", "yes")],
             is_unset,
         );
-        let password = &given.config.security.requirepass;
-        if is_unset("masterauth") && given.config.replication.masteruser.is_empty() {
-            self.config.replication.masterauth = password.clone();
+        let password = &given.security.requirepass;
+        if is_unset("masterauth") && given.replication.masteruser.is_empty() {
+            self.replication.masterauth = password.clone();
         }
-        if given.added.forming.cluster_form.is_some() {
+        if given.forming.cluster_form.is_some() {
             self.take(&[("cluster-enabled", "yes")], is_unset);
         }
-        if !given.config.cluster.cluster_enabled {
+        if !given.cluster.cluster_enabled {
             return;
         }
         self.take(IN_CLUSTER, is_unset);
         self.take(&[in_cluster], is_unset);
         if is_unset("cluster-bus-secret") && !password.is_empty() {
-            self.added.bus_secret.cluster_bus_secret = bus_secret(password);
+            self.bus_secret.cluster_bus_secret = bus_secret(password);
         }
-        if !given.added.bus_secret.cluster_bus_secret.is_empty() {
+        if !given.bus_secret.cluster_bus_secret.is_empty() {
             self.take(&[("cluster-sharing", "yes")], is_unset);
         }
     }

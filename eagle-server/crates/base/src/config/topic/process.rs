@@ -1,6 +1,6 @@
 //! The process: working directory, logs, signals, threads and operating system settings.
 
-use crate::config::dialect::{Dialect, Imitated};
+use crate::config::dialect::Dialect;
 use crate::config::directive::topic;
 use crate::config::kind::{INT_MAX, LONG_MAX, OneOf, OneOfFirst, TEXT, Text, YesNo, choices, int};
 use crate::config::special::{Directory, OomScores, ShutdownWords, SignalShutdown};
@@ -121,6 +121,9 @@ topic! {
     aof_rewrite_cpulist: String = String::new(), "aof_rewrite_cpulist", TEXT, IMMUTABLE;
     /// Like `bio_cpulist`, for writing snapshots to a file or to replicas.
     bgsave_cpulist: String = String::new(), "bgsave_cpulist", TEXT, IMMUTABLE;
+    /// The locale, such as `en_US.UTF-8`, in whose order SORT ALPHA and scripts compare strings. If it is empty, they compare bytes,
+    /// whatever `LANG` is.
+    locale_collate: String = String::new(), "locale-collate", TEXT, LATER;
     /// The server to imitate where the versions of Redis and Valkey differ.
     dialect: Dialect = Dialect::Redis70, "dialect", OneOf, IMMUTABLE, OWN;
     /// In Valkey's dialect, use Redis's name where clients may look for it.
@@ -178,9 +181,6 @@ topic! {
     shutdown_on_sigterm: SignalShutdown = SignalShutdown::default(), "shutdown-on-sigterm", ShutdownWords;
     /// Names of start-up warnings not to print.
     ignore_warnings: String = String::new(), "ignore-warnings", TEXT, INERT;
-    @end_of_config
-    /// The server to imitate where the versions of Redis and Valkey differ.
-    dialect: Imitated = Imitated::Redis70, "dialect", OneOf, IMMUTABLE, OWN;
 }
 
 /// Variables a process title template may contain.

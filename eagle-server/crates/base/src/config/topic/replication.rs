@@ -9,12 +9,7 @@ use crate::config::special::{PrimaryAddress, PrimaryHostPort};
 
 choices! {
     /// Whether a replica reads a full synchronisation straight from the socket.
-    pub enum SyncLoad { Disabled = "disabled", OnEmptyDb = "on-empty-db", SwapDb = "swapdb", FlushDb = "flushdb" | "flush-before-load" }
-}
-
-choices! {
-    /// A view of `repl-diskless-load`, in which `flushdb` is `on-empty-db`.
-    pub enum DisklessLoad { Disabled = "disabled", OnEmptyDb = "on-empty-db", SwapDb = "swapdb" }
+    pub enum DisklessLoad { Disabled = "disabled", OnEmptyDb = "on-empty-db", SwapDb = "swapdb", FlushDb = "flushdb" | "flush-before-load" }
 }
 
 choices! {
@@ -61,7 +56,7 @@ topic! {
     /// The number of waiting replicas that ends the delay early; 0 always waits for the whole delay.
     repl_diskless_sync_max_replicas: u32 = 0, "repl-diskless-sync-max-replicas", int(0, INT_MAX);
     /// How a replica loads a full synchronisation.
-    repl_diskless_load: DisklessLoad = DisklessLoad::Disabled, "repl-diskless-load", OneOf, DENY_LOADING;
+    repl_diskless_load: DisklessLoad = DisklessLoad::Disabled, "repl-diskless-load", OneOfFirst(3), DENY_LOADING;
     /// Let the kernel delay small packets to replicas.
     repl_disable_tcp_nodelay: bool = false, "repl-disable-tcp-nodelay", YesNo;
     /// The oldest Redis version among the replicas. A Redis replica that cannot be asked for its version
@@ -101,8 +96,6 @@ topic! {
     min_replicas_max_lag: u32 = 10, "min-replicas-max-lag" | "min-slaves-max-lag", int(0, INT_MAX);
     /// Which serialized payloads are fully validated.
     sanitize_dump_payload: SanitizeDump = SanitizeDump::Never, "sanitize-dump-payload", OneOf, INERT;
-    @end_of_config
-    repl_diskless_load: SyncLoad = SyncLoad::Disabled, "repl-diskless-load", OneOfFirst(3), DENY_LOADING;
     /// The modules that all Redis and Valkey replicas have loaded, by their names in MODULE LIST, separated by spaces. Such
     /// a replica gets the keys of other modules only if it has reported those.
     repl_modules: String = String::new(), "repl-modules", TEXT, OWN;

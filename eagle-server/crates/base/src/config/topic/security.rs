@@ -39,5 +39,4 @@ topic! {
     enable_module_command: Permission = Permission::Nobody, "enable-module-command", OneOf, IMMUTABLE;
     /// Who may set protected directives.
     enable_protected_configs: Permission = Permission::Nobody, "enable-protected-configs", OneOf, IMMUTABLE;
-    @end_of_config
 }

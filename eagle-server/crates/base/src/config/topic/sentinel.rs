@@ -1,6 +1,6 @@
 //! One shard for clients of Redis Sentinel.
 
-use crate::config::Settings;
+use crate::config::Config;
 use crate::config::directive::topic;
 use crate::config::kind::{PORT, Password, Secret, Text, YesNo};
 use eagle_core::store::DATABASES_MAX;
@@ -21,15 +21,15 @@ topic! {
     cluster_sentinel_tls: bool = false, "cluster-sentinel-tls", YesNo, IMMUTABLE, OWN;
 }
 
-impl Settings {
+impl Config {
     /// Sets the defaults that `cluster-sentinel-name` implies. Sentinel clients know nothing of slots, so the node must accept keys of
     /// different slots in one command, and offer several databases.
     pub(in crate::config) fn take_service(
         &mut self,
-        given: &Settings,
+        given: &Config,
         is_unset: impl Fn(&str) -> bool,
     ) {
-        let (sentinel, config) = (&given.added.sentinel, &given.config);
+        let (sentinel, config) = (&given.sentinel, given);
         if sentinel.cluster_sentinel_name.is_empty() {
             return;
         }
@@ -50,8 +50,8 @@ impl Settings {
 }
 
 /// Fails if one of the Sentinel directives is set without another directive that it requires.
-pub(in crate::config) fn check(settings: &Settings) -> Result<(), &'static str> {
-    let (sentinel, config) = (&settings.added.sentinel, &settings.config);
+pub(in crate::config) fn check(config: &Config) -> Result<(), &'static str> {
+    let sentinel = &config.sentinel;
     let (has_name, has_port) = (
         !sentinel.cluster_sentinel_name.is_empty(),
         sentinel.cluster_sentinel_port != 0,

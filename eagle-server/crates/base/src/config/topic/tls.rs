@@ -81,5 +81,4 @@ topic! {
     tls_session_cache_size: u32 = 20 * 1024, "tls-session-cache-size", int(0, INT_MAX);
     /// Seconds a session can be resumed.
     tls_session_cache_timeout: u32 = 300, "tls-session-cache-timeout", int(0, INT_MAX);
-    @end_of_config
 }

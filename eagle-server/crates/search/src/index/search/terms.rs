@@ -22,8 +22,8 @@ pub fn expand(
     found: &mut Vec<u32>,
 ) -> Result<(), Error> {
     let Dictionary { count, terms, .. } = *dictionary;
-    let mut prefix = SmallVec::<u8, 64>::from_slice_copy(&group.0);
-    prefix.extend_from_slice(pattern.prefix());
+    let mut prefix = SmallVec::<u8, 64>::from(&group.0);
+    prefix.extend_from_slice_copy(pattern.prefix());
     let mut at = partition(0..count, |at| terms.get(at) < &prefix[..]);
     let cost = match pattern {
         Pattern::Exact(_) => {

@@ -5,7 +5,7 @@ mod own_keys;
 mod role;
 
 pub use own_keys::expire_own;
-pub use role::{become_primary, become_replica, begin, follow_cluster, start};
+pub use role::{become_primary, begin, follow_cluster, start};
 pub(crate) use role::{become_replica_by_order, begin_again};
 
 use crate::command::request::Request;
