@@ -4,7 +4,8 @@ use crate::command::lossless_settings::{apply, is_on, reconnect};
 use crate::command::{ancestry, fsync_claim};
 use crate::node::Node;
 use eagle_cluster::Cluster;
-use eagle_cluster::lossless::{self, DataSource, Loaded, Rules};
+use eagle_cluster::lossless::{self, DataSource, Loaded};
+use eagle_cluster::state::ClusterState;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,7 +40,7 @@ pub(super) fn configure(node: &Arc<Node>) -> Result<(), String> {
         let foreign = node
             .cluster
             .as_ref()
-            .and_then(|cluster| cluster.look(Rules::foreign_voter));
+            .and_then(|cluster| cluster.look(ClusterState::foreign_voter));
         if let Some(voter) = foreign.filter(|_| is_toggled && is_on(change.new) && !change.is_undo)
         {
             return Err(format!("the voter {voter} is Redis, Valkey or an earlier EagleDB").into());

@@ -12,7 +12,7 @@
 use super::bus::send_queue::SendQueue;
 use super::bus::shell::{self, Links};
 use super::config_store::ConfigStore;
-use super::lossless::{Gate, Rules};
+use super::lossless::Gate;
 use super::moves::Jobs;
 use super::state::{ClusterState, Effect, LinkId, LogLevel, ReplicationView};
 use super::{

@@ -3,7 +3,8 @@
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use eagle_cluster::NodeId;
-use eagle_cluster::lossless::{Rules, Term};
+use eagle_cluster::lossless::Term;
+use eagle_cluster::state::ClusterState;
 use std::sync::Arc;
 
 /// REPLCONF lossless id/term: the replica names itself and the latest term that it knows. The reply is this primary's term.
@@ -35,7 +36,8 @@ pub(super) fn offer(cx: &mut Context<'_>, value: &[u8]) -> Outcome {
 
 /// Before SYNC and PSYNC. A primary without a term may lack writes, so its data must not replace those of a replica.
 pub(super) fn before_sync(cx: &Context<'_>) -> Result<(), CommandError> {
-    if (cx.node.cluster.as_ref()).is_some_and(|cluster| cluster.look(Rules::withholds_data)) {
+    if (cx.node.cluster.as_ref()).is_some_and(|cluster| cluster.look(ClusterState::withholds_data))
+    {
         return Err(CommandError::new(
             "NOMASTERLINK Can't SYNC until this node has compared its data with those of its replicas",
         ));

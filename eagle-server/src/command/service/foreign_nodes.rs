@@ -10,7 +10,7 @@ use crate::node::Node;
 use crate::node::services::Admission;
 use eagle_base::whole_file::sync_folder;
 use eagle_cluster::Cluster;
-use eagle_cluster::lossless::Rules;
+use eagle_cluster::state::ClusterState;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -62,7 +62,7 @@ pub(in crate::command) fn follow(node: &Node, cluster: &Cluster) {
     }
     node.config.between_changes(|| {
         let admission = *node.services().admission.lock();
-        let has_ended = match (cluster.look(Rules::has_foreign_node), admission) {
+        let has_ended = match (cluster.look(ClusterState::has_foreign_node), admission) {
             (Some(true), _) => {
                 change(node, cluster, Admission::Open);
                 false

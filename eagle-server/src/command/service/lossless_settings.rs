@@ -4,7 +4,7 @@ use super::foreign_nodes;
 use crate::node::Node;
 use eagle_base::config::Config;
 use eagle_base::config::topic::lossless::LosslessMode;
-use eagle_cluster::lossless::{self, Rules};
+use eagle_cluster::lossless;
 
 pub(crate) fn is_on(config: &Config) -> bool {
     (config.lossless.cluster_lossless).is_some_and(|mode| mode != LosslessMode::No)

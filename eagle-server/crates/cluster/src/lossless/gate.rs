@@ -47,7 +47,7 @@ pub struct Gate {
     is_primary: AtomicBool,
     /// The verdict has a refusal or unsettled slots, or lacks a term.
     is_troubled: AtomicBool,
-    /// A copy of [`Rules::may_lack_writes`](super::Rules::may_lack_writes) that client threads can read without a lock.
+    /// A copy of [`may_lack_writes`](crate::state::ClusterState::may_lack_writes) that client threads can read without a lock.
     may_lack_writes: AtomicBool,
     /// The number of the valid tickets.
     period: AtomicU64,
@@ -299,7 +299,7 @@ impl Gate {
         }
     }
 
-    /// Sets the callback that describes this node's copy of the data for [`Rules::set_report`](super::Rules::set_report). The callback runs
+    /// Sets the callback that describes this node's copy of the data for [`set_report`](crate::state::ClusterState::set_report). The callback runs
     /// while the cluster's lock is held.
     pub fn report_with(&self, reporter: Reporter) {
         let _ = self.reporter.set(reporter);

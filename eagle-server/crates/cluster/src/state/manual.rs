@@ -164,8 +164,8 @@ impl ClusterState {
         self.replication.is_still && foreign_offset != Some(self.replication.offset)
     }
 
-    /// Updates whether this replica receives its primary's stream.
-    pub(crate) fn set_linked(&mut self, is_linked: bool) {
+    /// Updates whether this replica receives its primary's stream. Call this before [`Self::set_progress`].
+    pub fn set_linked(&mut self, is_linked: bool) {
         self.is_linked = is_linked;
     }
 

@@ -229,6 +229,11 @@ impl ClusterState {
         state
     }
 
+    /// Tells how far the wall clock is ahead of the time that the calls get. Only messages and reports use the wall clock.
+    pub fn set_wall_offset(&mut self, offset_ms: i64) {
+        self.wall_offset_ms = offset_ms;
+    }
+
     /// The Unix time that messages and reports give for a time of this state. Zero and the highest number stand for no time, and stay.
     pub(crate) fn wall_time(&self, at_ms: u64) -> u64 {
         match at_ms {

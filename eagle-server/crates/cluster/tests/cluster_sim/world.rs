@@ -6,7 +6,7 @@ pub use crate::guard::Guard;
 use crate::network::{Agenda, Conn, ConnIndex, End, Event, Way};
 use bytes::Bytes;
 use eagle_cluster::config_file::ClusterFile;
-use eagle_cluster::lossless::{DataSource, Rules};
+use eagle_cluster::lossless::DataSource;
 use eagle_cluster::state::{ClusterState, Config, Effect, LinkId, ReplicationView, forming};
 use eagle_cluster::{NodeId, SLOT_COUNT};
 use rand::rngs::StdRng;
@@ -279,7 +279,7 @@ impl World {
         let clock_ms = self.lease_clock(index);
         let host = &mut self.hosts[index];
         if let (Some(state), Some(guard)) = (&mut host.state, &host.guard) {
-            state.note_link(guard.is_linked.unwrap_or(true));
+            state.set_linked(guard.is_linked.unwrap_or(true));
             state.set_progress(guard.gate.progress(clock_ms));
         }
     }

@@ -4,7 +4,6 @@
 use crate::command::request::context::Context;
 use crate::command::service::health::{examine, losses};
 use crate::command::service::replication::ancestry;
-use eagle_cluster::lossless::Rules;
 use eagle_metrics::advice::advice;
 use eagle_metrics::health::{Finding, WRITES_LEFT_OUT};
 use eagle_metrics::info::Report;

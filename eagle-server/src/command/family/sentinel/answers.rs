@@ -3,8 +3,8 @@
 use crate::command::request::errors::{self, CommandError};
 use crate::command::service::sentinel::{NoService, Service, has_port, note_named, sighting};
 use crate::node::Node;
-use eagle_cluster::lossless::Rules;
 use eagle_cluster::outbound::{Client, Login, error_text};
+use eagle_cluster::state::ClusterState;
 use eagle_cluster::state::Takeover;
 use eagle_cluster::{Entrance, NodeFlags, NodeIndex};
 use eagle_core::resp::Writer;
@@ -224,7 +224,7 @@ fn service_called(node: &Node, name: &[u8]) -> Result<Option<Service>, CommandEr
 fn check_quorum(node: &Node, service: &Service) -> Result<String, CommandError> {
     let cluster = node.cluster.as_ref().ok_or(errors::CLUSTER_DISABLED)?;
     let (usable, majority) = service.votes();
-    let obstacle = if !cluster.look(Rules::has_voting_replicas) {
+    let obstacle = if !cluster.look(ClusterState::has_voting_replicas) {
         "Without a witness or a second replica, no replica can be elected"
     } else if usable < majority {
         "They are no majority"

@@ -8,7 +8,7 @@ use crate::node::Node;
 use crate::node::services::Forecast;
 use crate::repl::setup::Setup;
 use eagle_cluster::Cluster;
-use eagle_cluster::lossless::{self, Obstacle, Rules};
+use eagle_cluster::lossless::{self, Obstacle};
 use eagle_metrics::health::{Finding, Level, Reason};
 use eagle_metrics::successor::{self, COMPARED};
 

@@ -6,7 +6,7 @@ use crate::command::service::{foreign_keys, leftovers, pool_file, unclean_pool};
 use crate::node::Node;
 use eagle_base::clock::steady_ms;
 use eagle_base::progress;
-use eagle_cluster::lossless::Rules;
+use eagle_cluster::state::ClusterState;
 use eagle_metrics::health::{DiskSpace, Measured, Reason};
 use eagle_metrics::process;
 use eagle_persist::aof::Mode;
@@ -66,11 +66,14 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
                 .measured
                 .unclaimed_slots()
                 .observe(&unclaimed);
-            let compares =
-                node.is_serving.load(Ordering::Acquire) && cluster.look(Rules::withholds_data);
+            let compares = node.is_serving.load(Ordering::Acquire)
+                && cluster.look(ClusterState::withholds_data);
             node.services().measured.set_compares_data(compares);
             let flag = &node.health.is_catching_up;
-            flag.store(cluster.look(Rules::is_catching_up), Ordering::Relaxed);
+            flag.store(
+                cluster.look(ClusterState::is_catching_up),
+                Ordering::Relaxed,
+            );
         }
         let judgement = examine(node);
         for (reason, is_logged) in LOGGED.into_iter().zip(&mut is_logged) {

@@ -11,7 +11,8 @@ use crate::repl::{History, Link};
 use eagle_base::config::{Config, EvictionPolicy};
 use eagle_base::position::{Cause, Position};
 use eagle_base::whole_file::{Draft, sync_folder};
-use eagle_cluster::lossless::{DataSource, Report, Rules};
+use eagle_cluster::lossless::{DataSource, Report};
+use eagle_cluster::state::ClusterState;
 use eagle_core::store::DATABASES_MAX;
 use eagle_persist::aof::offset;
 use std::io::{self, Write};
@@ -72,7 +73,7 @@ pub(super) fn cause_of_promotion(node: &Node) -> Cause {
     note_caught_up(node);
     node.services().replication.ancestry().caught_up_at = None;
     let cluster = node.cluster.as_ref();
-    let by_rules = cluster.and_then(|cluster| cluster.look(Rules::promotion_cause));
+    let by_rules = cluster.and_then(|cluster| cluster.look(ClusterState::promotion_cause));
     by_rules.unwrap_or(match own(node).is_reloaded {
         true => Cause::Loss,
         false => Cause::Failover,
@@ -94,7 +95,7 @@ fn note_caught_up(node: &Node) {
 /// chosen the data to load.
 pub(crate) fn begin_new_pool(node: &Node, source: DataSource, is_restore: bool) {
     let has_all =
-        || (node.cluster.as_ref()).is_some_and(|it| it.look(Rules::claims_complete_files));
+        || (node.cluster.as_ref()).is_some_and(|it| it.look(ClusterState::claims_complete_files));
     let cause = match source {
         // Do not record a loss of data for a replica. It gets its own replication ID only when it is promoted, and the cause is decided
         // then.
@@ -296,7 +297,7 @@ fn primary_hash(node: &Node, link: &Link) -> u128 {
 pub(super) fn position(node: &Node) -> Position {
     let report = report(node).unwrap_or(Report::UNREADABLE);
     let cluster = node.cluster.as_ref();
-    let lost_at = cluster.and_then(|cluster| cluster.look(Rules::lost_at));
+    let lost_at = cluster.and_then(|cluster| cluster.look(ClusterState::lost_at));
     lost_at
         .filter(|_| !report.is_unreadable())
         .unwrap_or(report.position)

@@ -14,7 +14,7 @@ mod events;
 pub(crate) use clients::{follow, note_named, note_new_role, refuse_write, send_away};
 
 use crate::node::Node;
-use eagle_cluster::lossless::{Rules, Sighting};
+use eagle_cluster::lossless::Sighting;
 use eagle_cluster::state::ClusterState;
 use eagle_cluster::{Entrance, NodeFlags, NodeIndex, Topology};
 use std::sync::Arc;

@@ -3,7 +3,8 @@
 use crate::command::service::replication::fsync_claim;
 use crate::node::Node;
 use crate::repl::follow::Wire;
-use eagle_cluster::lossless::{self, Rules, Term};
+use eagle_cluster::lossless::{self, Term};
+use eagle_cluster::state::ClusterState;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ pub(super) fn agree(node: &Node, wire: &mut Wire) -> io::Result<Option<Term>> {
     let Some(cluster) = &node.cluster else {
         return Ok(None);
     };
-    if !is_on(node) && cluster.look(Rules::has_foreign_primary) {
+    if !is_on(node) && cluster.look(ClusterState::has_foreign_primary) {
         return Ok(None);
     }
     let offer = cluster.look(|state| format!("{}/{}", state.my_id(), state.known_term()));

@@ -10,9 +10,9 @@ use super::holder::Holder;
 use super::successor::Successor;
 use super::{LEASE_HONOURED_MS, TICK_MS};
 use crate::NodeId;
+use crate::lossless::Term;
 use crate::lossless::message::Message;
 use crate::lossless::record::{Record, ids_text};
-use crate::lossless::{Rules, Term};
 use crate::state::effect::LogLevel;
 use crate::state::node::NodeKey;
 use crate::state::open::ClusterState;
@@ -75,6 +75,18 @@ pub(super) struct Unfit {
 }
 
 impl ClusterState {
+    /// Returns whether this node had all acknowledged writes at its last promotion, as the cause to encode in its new replication ID.
+    /// Returns `None` in a shard without lossless failover.
+    pub fn promotion_cause(&self) -> Option<Cause> {
+        self.lossless.primary.promotion_cause
+    }
+
+    /// On a primary: a replica in the term `known` asks for the stream. Returns the term that it gets, if there is one yet.
+    pub fn admit_replica(&mut self, known: Term) -> Option<Term> {
+        self.note_later_term(known);
+        self.held_term()
+    }
+
     /// Whether this node needs a term: to serve, or to record that lossless failover is off.
     pub(super) fn wants_term(&self) -> bool {
         let (me, record) = (self.me(), self.own_record());

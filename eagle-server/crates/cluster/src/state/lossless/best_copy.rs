@@ -56,6 +56,22 @@ pub(super) struct Comparison {
 }
 
 impl ClusterState {
+    /// Whether this primary must send its replicas no data yet, since it may have less than they.
+    pub fn withholds_data(&self) -> bool {
+        !self.lossless.has_started || self.compares_data()
+    }
+
+    /// Records that a full synchronisation has replaced this node's data with a snapshot of its primary.
+    pub fn note_replaced(&mut self) {
+        self.end_comparison();
+    }
+
+    /// If this node may have lost writes, returns the replication position that its data had when it found that out. The node has
+    /// acknowledged no write since then.
+    pub fn lost_at(&self) -> Option<Position> {
+        self.lossless.comparison.lost_at.clone()
+    }
+
     /// Records the position of the data that was loaded at startup, and begins a comparison with the replicas if writes may be lost. Call
     /// this before any bus message arrives. `has_kept` is true if the data of the previous run has survived.
     pub(super) fn note_position(&mut self, loaded: Loaded, has_kept: bool) {
@@ -171,7 +187,9 @@ impl ClusterState {
             && self.other_copies().next().is_some()
     }
 
-    pub(super) fn needs_own_report(&self) -> bool {
+    /// Returns true if the caller should now describe this node's copy of the data with [`Self::set_report`]. Ask this after each change
+    /// of the cluster state. The description is made only on demand, because reading the replication position takes time.
+    pub fn wants_report(&self) -> bool {
         let comparison = &self.lossless.comparison;
         let compares = comparison.lost_at.is_some() || self.is_unfit();
         comparison.is_asked || compares && self.me().is_primary()
@@ -183,9 +201,10 @@ impl ClusterState {
         self.lossless.comparison.is_asked |= self.me().primary == Some(sender) && knows_shard;
     }
 
-    /// Stores the description of this node's own copy of the data, and sends it to the primary if the primary has asked for it.
-    pub(super) fn take_own_report(&mut self, report: Option<Report>) {
-        let own = report.map(|report| self.as_compared(report));
+    /// Stores the description of this node's copy of the data, and sends it to the primary if the primary has asked for it. `report` is
+    /// `None` while new data is being loaded.
+    pub fn set_report(&mut self, report: Option<Report>) {
+        let own = report.map(|report| self.compared_report(report));
         let is_asked = std::mem::take(&mut self.lossless.comparison.is_asked);
         if let (true, Some(own), Some(primary)) = (is_asked, &own, self.me().primary) {
             let id = self.node(primary).id;
@@ -194,7 +213,9 @@ impl ClusterState {
         self.lossless.comparison.own = own;
     }
 
-    pub(super) fn as_compared(&self, mut report: Report) -> Report {
+    /// Adjusts the description of this node's data for a comparison with other nodes. For example, writes that arrived after a loss of data
+    /// are not counted.
+    pub fn compared_report(&self, mut report: Report) -> Report {
         let comparison = &self.lossless.comparison;
         if let Some(position) = (comparison.lost_at.as_ref()).filter(|_| !report.is_unreadable()) {
             (report.position, report.is_intact) = (position.clone(), false);

@@ -92,6 +92,13 @@ impl Holder {
 }
 
 impl ClusterState {
+    /// Returns true if this primary has a replica that has received every acknowledged write.
+    pub fn has_synchronous_replica(&self) -> bool {
+        let mut linked = self.lossless.progress.acknowledged.iter();
+        (self.committed_record())
+            .is_some_and(|record| linked.any(|(id, _)| record.members.contains(id)))
+    }
+
     pub(super) fn holder(&self) -> Option<&Holder> {
         match &self.lossless.primary.phase {
             Phase::Holding(holder) => Some(holder),

@@ -11,7 +11,9 @@ fn answers(node: &Node) -> bool {
 }
 
 impl ClusterState {
-    pub(super) fn find_obstacle(&self) -> Option<Obstacle> {
+    /// Returns the reason why no replica would be elected if this primary failed now. It is checked only for a primary that has slots and a
+    /// reachable replica.
+    pub fn failover_obstacle(&self) -> Option<Obstacle> {
         let me = self.me();
         if let Some(primary) = me.primary.map(|key| self.node(key)) {
             // A replica predicts a failed failover only if its primary is not EagleDB. An EagleDB primary makes that prediction for its

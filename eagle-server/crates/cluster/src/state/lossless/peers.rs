@@ -88,6 +88,36 @@ impl Node {
 }
 
 impl ClusterState {
+    /// A voter that does not support lossless failover, with its address.
+    pub fn foreign_voter(&self) -> Option<String> {
+        let mut nodes = self.nodes.values();
+        let node = nodes.find(|node| node.is_voter() && node.is_foreign())?;
+        Some(format!("{} at {}:{}", node.id, node.ip, node.port))
+    }
+
+    /// Returns whether the cluster has a node that does not support lossless failover. Returns `None` if that depends on a node that has
+    /// sent no message since this node's start.
+    pub fn has_foreign_node(&self) -> Option<bool> {
+        let nodes = || self.nodes.values().filter(|node| !node.in_handshake());
+        let has_one = nodes().any(|node| node.is_foreign());
+        (has_one || nodes().all(|node| node.marks.is_some())).then_some(has_one)
+    }
+
+    /// Whether this replica's primary is known not to support lossless failover.
+    pub fn has_foreign_primary(&self) -> bool {
+        (self.me().primary).is_some_and(|primary| self.node(primary).is_foreign())
+    }
+
+    /// Returns the state of the node `id` according to its last bus message.
+    pub fn sighting(&self, id: &NodeId) -> Option<Sighting> {
+        Some(self.sighting_of(self.lookup(id)?))
+    }
+
+    /// Returns true if replicas vote in elections too, and not only primaries.
+    pub fn has_voting_replicas(&self) -> bool {
+        self.nodes.values().any(|node| node.has_seat)
+    }
+
     pub(in crate::state) fn own_marks(&self) -> Marks {
         let witness = if self.lossless.settings.is_witness {
             Marks::WITNESS

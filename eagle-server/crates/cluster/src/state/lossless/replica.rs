@@ -2,9 +2,9 @@
 
 use crate::NodeId;
 use crate::bus::Header;
+use crate::lossless::Term;
 use crate::lossless::message::Message;
 use crate::lossless::record::Record;
-use crate::lossless::{Rules, Term};
 use crate::state::effect::LogLevel;
 use crate::state::manual::Takeover;
 use crate::state::node::NodeKey;
@@ -25,6 +25,27 @@ pub(super) struct ReplicaState {
 }
 
 impl ClusterState {
+    /// On a replica: its primary offers the stream in this term, or without lossless failover. Returns whether to take it.
+    pub fn accept_stream(&mut self, term: Option<Term>) -> bool {
+        let Some(term) = term else {
+            // The primary does not use lossless failover, so turn it off on this replica too. Skip that if this node was promoted during
+            // the handshake, because it will then not replicate from that primary.
+            if self.me().is_replica() {
+                self.set_on_in_shard(false);
+            }
+            self.lose_completeness();
+            return true;
+        };
+        self.follow_term(term)
+    }
+
+    /// Whether this replica receives the stream of a lossless primary, and is not synchronous.
+    pub fn is_catching_up(&self) -> bool {
+        self.is_lossless()
+            && self.lossless.progress.linked_in.is_some()
+            && !self.is_complete_member()
+    }
+
     /// Saves the term of this replica's primary, unless it knows a later one (rule 6). Returns whether it has.
     pub(super) fn follow_term(&mut self, term: Term) -> bool {
         let primary = self.me().primary.map(|primary| self.node(primary).id);

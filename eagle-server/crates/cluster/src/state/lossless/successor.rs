@@ -8,7 +8,6 @@
 //!   new shard with the rest.
 //! - The successor may lack writes, and asks this node to take over. This node takes a term, and then a higher epoch.
 
-use crate::lossless::Rules;
 use crate::state::effect::LogLevel;
 use crate::state::moves::MoveEvent;
 use crate::state::node::NodeKey;

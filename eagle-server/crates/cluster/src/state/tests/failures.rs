@@ -1,7 +1,7 @@
 //! PFAIL, FAIL, and `cluster_state`.
 
 use super::*;
-use eagle_base::config::{Dialect, Differences};
+use eagle_base::config::Dialect;
 
 #[test]
 fn a_failure_takes_a_quorum_of_voters() {

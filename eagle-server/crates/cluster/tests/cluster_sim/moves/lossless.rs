@@ -7,7 +7,7 @@ use super::faults::Fault;
 use super::store::{Keys, Tip};
 use super::{NODE_TIMEOUT_MS, Run, UNITS, Unit};
 use crate::world::HostIndex;
-use eagle_cluster::lossless::{Admission, Confirmation, DataSource, Gate, Rules, Term, Ticket};
+use eagle_cluster::lossless::{Admission, Confirmation, DataSource, Gate, Term, Ticket};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use std::sync::Arc;

@@ -16,7 +16,7 @@ mod store;
 
 use crate::nodes_conf::nodes_conf;
 use crate::world::{Guard, HostIndex, Weather, World};
-use eagle_cluster::lossless::{Rules, Settings};
+use eagle_cluster::lossless::Settings;
 use eagle_cluster::state::{ClusterState, Config};
 use eagle_cluster::{NodeId, SlotSet};
 use rand::RngExt;

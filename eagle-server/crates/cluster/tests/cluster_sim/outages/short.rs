@@ -6,7 +6,6 @@
 
 use super::{Counts, Run, STEP_MS};
 use crate::world::HostIndex;
-use eagle_cluster::lossless::Rules;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 

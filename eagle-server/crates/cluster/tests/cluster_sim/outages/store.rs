@@ -8,7 +8,8 @@ use super::{NODE_TIMEOUT_MS, Run};
 use crate::world::HostIndex;
 use eagle_base::position::{Cause, Position};
 use eagle_cluster::NodeId;
-use eagle_cluster::lossless::{Admission, Confirmation, DataSource, Gate, Rules, Term, Ticket};
+use eagle_cluster::lossless::{Admission, Confirmation, DataSource, Gate, Term, Ticket};
+use eagle_cluster::state::ClusterState;
 use eagle_cluster::state::{Effect, LogLevel, ReplicationView};
 use rand::RngExt;
 use std::collections::BTreeSet;
@@ -227,7 +228,7 @@ impl Run {
     /// Gives the host its role after a start or a promotion. A primary begins a new term of its replication stream.
     fn take_role(&mut self, host: HostIndex, is_primary: bool) {
         let (life, now_ms) = (self.world.hosts[host].life, self.world.now_ms);
-        let by_rules = self.running(host).and_then(Rules::promotion_cause);
+        let by_rules = self.running(host).and_then(ClusterState::promotion_cause);
         let claims_files = self.world.guard_of(host).claims_files;
         let store = &mut self.stores[host];
         let has_started = store.life.is_none_or(|(seen, _)| seen != life);
