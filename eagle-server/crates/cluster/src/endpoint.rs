@@ -22,16 +22,6 @@ pub struct Entrance {
     pub local: Option<SocketAddr>,
 }
 
-impl From<bool> for Entrance {
-    /// A client outside all announced networks, with or without TLS.
-    fn from(has_tls: bool) -> Entrance {
-        Entrance {
-            has_tls,
-            local: None,
-        }
-    }
-}
-
 /// The address that clients are told to connect to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum PreferredEndpoint {

@@ -13,12 +13,14 @@ pub trait Keeper: Send + Sync {
     fn save(&self);
 }
 
-pub fn install(cluster: &Cluster, keeper: Box<dyn Keeper>) {
-    let _ = cluster.leftovers().keeper.set(keeper);
-}
+impl Cluster {
+    pub fn set_keeper(&self, keeper: Box<dyn Keeper>) {
+        let _ = self.leftovers().keeper.set(keeper);
+    }
 
-/// Wakes the thread that saves and deletes the keys of lost slots. Call this after the server, and not the cluster bus, has protected keys
-/// from deletion, so that they get saved.
-pub fn wake(cluster: &Cluster) {
-    cluster.cleaner.clean(&SlotSet::new());
+    /// Wakes the thread that saves and deletes the keys of lost slots. Call this after the server, and not the cluster bus, has protected keys
+    /// from deletion, so that they get saved.
+    pub fn wake_cleaner(&self) {
+        self.cleaner.clean(&SlotSet::new());
+    }
 }

@@ -32,6 +32,7 @@ pub mod start;
 pub mod state;
 mod topology;
 
+pub use bus::details::Details;
 pub use endpoint::{Entrance, NetworkAddress, Ports};
 pub use namespace::{Namespace, parted};
 pub use node_flags::NodeFlags;
@@ -40,5 +41,4 @@ pub use service::{Cluster, Listener};
 pub use slot_cleaner::{SlotCleaner, TopologySource};
 pub use slot_set::{SLOT_COUNT, SlotSet};
 pub use state::ReplicationView;
-pub use topology::TopologyBuilder;
-pub use topology::{NodeIndex, Topology, TopologyNode, holdings, sends_only_own_events};
+pub use topology::{NodeIndex, Topology, TopologyBuilder, TopologyNode};

@@ -62,9 +62,8 @@ pub const DOWN: &str = "CLUSTERDOWN The cluster is down";
 pub const DOWN_READ_ONLY: &str = "CLUSTERDOWN The cluster is down and only accepts read commands";
 pub const UNBOUND: &str = "CLUSTERDOWN Hash slot not served";
 
-/// Decides where to run a command. `missing` returns how many of the keys do not exist here, and how many there are.
-/// It is called only if the slot is being moved.
-pub fn route(
+/// Like [`route`], for a command that must have all its keys in one slot.
+fn route_in_slot(
     topology: &Topology,
     request: &RoutedCommand<'_>,
     missing: impl FnOnce() -> (usize, usize),
@@ -142,9 +141,11 @@ fn open_ends(
     }
 }
 
-/// Like [`route`], but with `joins` one command may have keys in several slots, provided that one node owns them all.
-/// `missing` then counts only the keys of slots that are being moved.
-pub fn route_joining(
+/// Decides where to run a command. With `joins`, it may have keys in several slots, provided that one node owns them all.
+///
+/// `missing` returns how many of the keys do not exist here, and how many there are. It counts only the keys of slots that are being
+/// moved, and is called only if there is such a slot.
+pub fn route(
     topology: &Topology,
     request: &RoutedCommand<'_>,
     joins: bool,
@@ -152,7 +153,7 @@ pub fn route_joining(
 ) -> Route {
     let first = request.slots[0];
     if !joins || request.slots.iter().all(|slot| *slot == first) {
-        return route(topology, request, missing);
+        return route_in_slot(topology, request, missing);
     }
     let owner = topology.owner(first);
     for slot in request.slots {
@@ -171,7 +172,7 @@ pub fn route_joining(
         asking: false,
         ..*request
     };
-    match route(topology, &one, missing) {
+    match route_in_slot(topology, &one, missing) {
         // ASK would not help: the migration's target does not have the keys of the other slots.
         Route::Ask(..) => Route::Refused(TRY_AGAIN),
         route => route,
@@ -190,13 +191,8 @@ pub fn towards(topology: &Topology, slot: u16) -> Route {
     }
 }
 
-/// The redirection for a client without TLS and outside all announced networks.
-pub fn redirection(topology: &Topology, route: Route) -> Option<String> {
-    redirection_for(topology, route, Entrance::default())
-}
-
 /// The redirection a client gets, without the leading `-`.
-pub fn redirection_for(topology: &Topology, route: Route, client: Entrance) -> Option<String> {
+pub fn redirection(topology: &Topology, route: Route, client: Entrance) -> Option<String> {
     let (word, slot, node) = match route {
         Route::Moved(slot, node) => ("MOVED", slot, node),
         Route::Ask(slot, node) => ("ASK", slot, node),
@@ -210,6 +206,7 @@ pub fn redirection_for(topology: &Topology, route: Route, client: Entrance) -> O
 mod tests {
     use super::*;
     use crate::address::{HostName, IpText};
+    use crate::bus::details::Details;
     use crate::state::PreferredEndpoint;
     use crate::topology::TopologyBuilder;
     use crate::{NodeFlags, NodeId, SlotSet, TopologyNode};
@@ -229,6 +226,7 @@ mod tests {
             flags: NodeFlags::PRIMARY,
             primary: None,
             shard: NodeId::parse(&[letter; NodeId::BYTES]).expect("a name"),
+            details: Details::default(),
         }
     }
 
@@ -256,7 +254,7 @@ mod tests {
                 is_shard_channel: false,
                 allow_shard_channels_when_down: false,
             };
-            route_joining(&topology, &request, joins, || (missing, 1))
+            route(&topology, &request, joins, || (missing, 1))
         };
         assert_eq!(joined(&[0, 1], false, 0), Route::Refused(CROSS_SLOT));
         assert_eq!(joined(&[0, 1, 0], true, 0), Route::Here);
@@ -305,7 +303,7 @@ mod tests {
                     is_shard_channel: flags[6],
                     allow_shard_channels_when_down: flags[5],
                 };
-                prop_assert_eq!(route(&topology, &request, || unreachable!("nothing is in motion")), Route::Here);
+                prop_assert_eq!(route(&topology, &request, false, || unreachable!("nothing is in motion")), Route::Here);
             }
         }
     }

@@ -45,8 +45,7 @@ pub struct Cluster {
     pub(crate) cleaner: SlotCleaner,
     /// The jobs of atomic slot migrations.
     pub jobs: Jobs,
-    /// Replies wait here for lossless failover.
-    pub(crate) gate: Arc<Gate>,
+    gate: Arc<Gate>,
     /// Runs the links and the tick.
     runtime: Handle,
     /// `cluster-link-sendbuf-limit`; 0 sets no bound.
@@ -85,21 +84,8 @@ pub trait Listener: Send + Sync {
     fn pause_writes(&self, until_ms: Option<u64>);
     /// The topology has changed, so some slots may no longer be served here. Called without the lock.
     fn reshaped(&self, topology: &Topology);
-
     /// Whether this replica is receiving its primary's stream. If not, it cannot complete a manual failover.
-    fn is_linked(&self) -> bool {
-        true
-    }
-
-    /// An earlier release's name for `become_primary`. The cluster does not call it.
-    fn lead(&self, flush: bool) {
-        self.become_primary(flush);
-    }
-
-    /// The replication offset, as the first release asks for it. The cluster does not call it.
-    fn offset(&self) -> u64 {
-        self.replication().offset
-    }
+    fn is_linked(&self) -> bool;
 }
 
 struct Inner {
@@ -144,6 +130,12 @@ impl Cluster {
     #[inline]
     pub fn shared_topology(&self) -> &Shared<Topology> {
         &self.topology
+    }
+
+    /// Replies wait here for lossless failover.
+    #[inline]
+    pub fn gate(&self) -> &Arc<Gate> {
+        &self.gate
     }
 
     /// Changes the state by `change`, which gets the present time of [`steady_ms`]; then carries out the effects and tells clients.

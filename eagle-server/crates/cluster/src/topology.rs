@@ -38,6 +38,8 @@ pub struct TopologyNode {
     pub primary: Option<NodeIndex>,
     /// The ID of its shard, which stays the same in a failover.
     pub shard: NodeId,
+    /// What the node has said about itself in its last heartbeat.
+    pub details: Details,
 }
 
 /// One version of the topology.
@@ -53,8 +55,6 @@ pub struct Topology {
     networks: Vec<ClientNetwork>,
     myself: NodeIndex,
     nodes: Vec<TopologyNode>,
-    /// The details of each of `nodes`.
-    details: Vec<Details>,
     owners: Box<[u16]>,
     serving: Vec<NodeIndex>,
     /// The slots of each node that has some. Computed at the first use.
@@ -81,7 +81,7 @@ impl Topology {
     pub(crate) fn my_claim(&self) -> Claim {
         Claim {
             epoch: self.my_epoch,
-            owned: holdings::owned(self, self.myself, &SlotSet::full()),
+            owned: self.slots_of(self.myself, &SlotSet::full()),
             arriving: self.arriving.clone(),
             migrating: self.migrating_to.keys().copied().collect(),
             importing: self.importing_from.keys().copied().collect(),
@@ -143,15 +143,41 @@ impl Topology {
             .map(|(index, node)| (NodeIndex(index as u16), node))
     }
 
-    /// Whether a node is an [outdated](crate::outdated) EagleDB, according to its last heartbeat.
-    pub fn is_outdated(&self, index: NodeIndex) -> bool {
-        self.details[usize::from(index.0)].is_outdated
-    }
-
     /// The owner of `slot`, if it has one.
     pub fn owner(&self, slot: u16) -> Option<NodeIndex> {
         let owner = *self.owners.get(usize::from(slot))?;
         (owner != NO_OWNER).then_some(NodeIndex(owner))
+    }
+
+    /// The slots in `among` that `node` owns.
+    pub fn slots_of(&self, node: NodeIndex, among: &SlotSet) -> SlotSet {
+        let held = self.held.get_or_init(|| {
+            let mut held: BTreeMap<u16, SlotSet> = BTreeMap::new();
+            for (slot, owner) in (0..).zip(&self.owners) {
+                held.entry(*owner).or_default().insert(slot);
+            }
+            held
+        });
+        let mut slots = held.get(&node.0).cloned().unwrap_or_default();
+        slots.intersect_with(among);
+        slots
+    }
+
+    /// Gives each of the `open` slots to the one node that must answer for it. Slots without an owner stay in `open`.
+    pub fn divide(&self, open: &mut SlotSet) -> Vec<(NodeIndex, SlotSet)> {
+        let share = |node: &NodeIndex| {
+            let slots = self.slots_of(*node, open);
+            open.subtract(&slots);
+            (!slots.is_empty()).then_some((*node, slots))
+        };
+        self.serving.iter().filter_map(share).collect()
+    }
+
+    /// The slots that this node is moving key by key, each with its target.
+    pub fn migrating_slots(&self) -> impl Iterator<Item = (u16, NodeIndex)> {
+        self.migrating_to
+            .iter()
+            .map(|(slot, target)| (*slot, *target))
     }
 
     /// The nodes that own slots.
@@ -246,8 +272,8 @@ impl Topology {
     }
 
     /// The host and port of a node, as reported to `client`.
-    pub fn endpoint(&self, index: NodeIndex, client: impl Into<Entrance>) -> (&str, u16) {
-        let told = self.told(index, self.audience(client.into()));
+    pub fn endpoint(&self, index: NodeIndex, client: Entrance) -> (&str, u16) {
+        let told = self.told(index, self.audience(client));
         (told.host(), told.port)
     }
 
@@ -284,51 +310,8 @@ impl Topology {
             host_name: &node.host_name,
             ports: self.ports(index),
             networks: &node.networks,
-            details: &self.details[usize::from(index.0)],
+            details: &node.details,
         })
-    }
-}
-
-/// Whether a node keeps the keyspace events of replayed changes from other nodes that subscribe. Redis and Valkey do not, so as replicas
-/// they would repeat the events of their primary.
-pub fn sends_only_own_events(topology: &Topology, index: NodeIndex) -> bool {
-    topology.details[usize::from(index.0)].sends_only_own_events
-}
-
-/// The slots of nodes as sets, for requests about many slots.
-pub mod holdings {
-    use super::{BTreeMap, NodeIndex, SlotSet, Topology};
-
-    /// The slots in `among` that `node` owns.
-    pub fn owned(topology: &Topology, node: NodeIndex, among: &SlotSet) -> SlotSet {
-        let held = topology.held.get_or_init(|| {
-            let mut held: BTreeMap<u16, SlotSet> = BTreeMap::new();
-            for (slot, owner) in (0..).zip(&topology.owners) {
-                held.entry(*owner).or_default().insert(slot);
-            }
-            held
-        });
-        let mut slots = held.get(&node.0).cloned().unwrap_or_default();
-        slots.intersect_with(among);
-        slots
-    }
-
-    /// Gives each of the `open` slots to the one node that must answer for it. Slots without an owner stay in `open`.
-    pub fn divide(topology: &Topology, open: &mut SlotSet) -> Vec<(NodeIndex, SlotSet)> {
-        let share = |node: &NodeIndex| {
-            let slots = owned(topology, *node, open);
-            open.subtract(&slots);
-            (!slots.is_empty()).then_some((*node, slots))
-        };
-        topology.serving.iter().filter_map(share).collect()
-    }
-
-    /// The slots that this node is moving key by key, each with its target.
-    pub fn migrating(topology: &Topology) -> impl Iterator<Item = (u16, NodeIndex)> {
-        topology
-            .migrating_to
-            .iter()
-            .map(|(slot, target)| (*slot, *target))
     }
 }
 
@@ -353,7 +336,6 @@ impl TopologyBuilder {
                 preferred_endpoint: PreferredEndpoint::Ip,
                 networks: Vec::new(),
                 myself: Self::index(myself),
-                details: vec![Details::default(); nodes.len()],
                 nodes,
                 owners: vec![NO_OWNER; usize::from(SLOT_COUNT)].into(),
                 serving: Vec::new(),
@@ -393,11 +375,6 @@ impl TopologyBuilder {
     /// On a replica: sets the slots that its primary is moving key by key.
     pub(crate) fn open_at_primary(&mut self, slots: BTreeMap<u16, NodeIndex>) {
         self.topology.open_at_primary = slots;
-    }
-
-    /// Sets the details of a node.
-    pub(crate) fn details(&mut self, node: NodeIndex, details: Details) {
-        self.topology.details[usize::from(node.0)] = details;
     }
 
     /// Sets this node's config epoch, and the slots that it is receiving by atomic migration.
@@ -466,6 +443,7 @@ mod tests {
             flags: NodeFlags::PRIMARY,
             primary: None,
             shard: id(name),
+            details: Details::default(),
         };
         let mut builder = TopologyBuilder::new(names.iter().map(node).collect(), 0);
         let [first, second, third, fourth] = [0, 1, 2, 3].map(TopologyBuilder::index);

@@ -59,16 +59,6 @@ impl std::error::Error for DecodeError {}
 ///
 /// Panics with more than 65535 gossip entries or extensions, or more than 4 GiB of data. The caller must limit them.
 pub fn encode(header: &Header, body: &Body) -> Bytes {
-    encode_marked(header, 0, body)
-}
-
-/// The other bits of the header's last byte, in a frame that was decoded. Only EagleDB sets them.
-pub(crate) fn marks(frame: &[u8]) -> u8 {
-    frame[HEADER_BYTES - 1] & !HAS_NETWORKS
-}
-
-/// Encodes a message with these [`marks`].
-pub(crate) fn encode_marked(header: &Header, marks: u8, body: &Body) -> Bytes {
     let (gossip, extensions) = match body {
         Body::Ping(heartbeat) | Body::Pong(heartbeat) | Body::Meet(heartbeat) => {
             (heartbeat.gossip.as_slice(), heartbeat.extensions.as_slice())
@@ -104,7 +94,7 @@ pub(crate) fn encode_marked(header: &Header, marks: u8, body: &Body) -> Bytes {
         out.extend_from_slice(&field.to_be_bytes());
     }
     out.extend_from_slice(&[u8::from(!header.cluster_ok), header.message_flags.0, 0]);
-    out.push(marks | if header.has_networks { HAS_NETWORKS } else { 0 });
+    out.push(header.marks | if header.has_networks { HAS_NETWORKS } else { 0 });
     debug_assert_eq!(out.len(), HEADER_BYTES);
     write_body(&mut out, body);
     let length = u32::try_from(out.len()).expect("the data of a message is bounded by the caller");
@@ -217,6 +207,7 @@ pub fn decode(frame: &Bytes) -> Result<(Header, Body), DecodeError> {
         cluster_ok: cluster_state == 0,
         message_flags,
         has_networks: own_flags & HAS_NETWORKS != 0,
+        marks: own_flags & !HAS_NETWORKS,
     };
     let Some(kind) = MessageKind::from_wire(kind) else {
         return Ok((header, Body::Unknown(kind)));

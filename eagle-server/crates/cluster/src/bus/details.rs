@@ -13,15 +13,16 @@ const PORT: u16 = 6;
 const TLS_PORT: u16 = 7;
 const ZONE: u16 = 8;
 
-/// What a node announces for clients only. Other nodes never connect to these addresses.
+/// What a node says about itself in each heartbeat. The addresses are for clients only: other nodes never connect to them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Details {
+pub struct Details {
     pub ipv4: Option<IpText>,
     pub ipv6: Option<IpText>,
     pub ports: Ports,
     /// `availability-zone`; empty if it is not set.
     pub zone: Box<str>,
-    /// See [`crate::sends_only_own_events`]. This is a flag of the header, and no extension.
+    /// The node keeps the keyspace events of replayed changes from other nodes that subscribe. Redis and Valkey do not, so as replicas they
+    /// would repeat the events of their primary. This is a flag of the header, and no extension.
     pub sends_only_own_events: bool,
     /// The node is an [outdated](crate::outdated) EagleDB. The flags of the header show this too.
     pub is_outdated: bool,

@@ -115,6 +115,8 @@ pub struct Header {
     pub message_flags: MessageFlags,
     /// The sender is an EagleDB node with client networks, and wants the receiver's addresses in such networks.
     pub has_networks: bool,
+    /// The seven flags of lossless failover, in the low bits. Only EagleDB sets them.
+    pub marks: u8,
 }
 
 /// A gossip entry: what the sender knows about a third node.

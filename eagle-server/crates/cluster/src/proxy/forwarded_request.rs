@@ -105,8 +105,9 @@ impl ForwardedRequest {
         self
     }
 
-    /// The same request, which names a script.
+    /// The same request, which runs a script or function. `script` is the script that it names by its SHA1, if it does.
     pub fn script(mut self, script: Option<NamedScript>) -> ForwardedRequest {
+        self.runs_script = true;
         self.script = script;
         self
     }
@@ -122,14 +123,6 @@ impl ForwardedRequest {
     pub(super) fn fail(self, peer: &str, fate: Fate, why: &str) {
         let is_read = self.is_read;
         self.answer(failure(peer, fate, is_read, why));
-    }
-}
-
-/// Marks a request as one that runs a script or function.
-pub fn as_script(request: ForwardedRequest) -> ForwardedRequest {
-    ForwardedRequest {
-        runs_script: true,
-        ..request
     }
 }
 

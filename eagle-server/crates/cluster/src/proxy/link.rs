@@ -81,7 +81,7 @@ struct Counted(Arc<ProxyShared>);
 
 impl Drop for Counted {
     fn drop(&mut self) {
-        self.0.proxy_links.fetch_sub(1, Ordering::AcqRel);
+        self.0.links_in_use.fetch_sub(1, Ordering::AcqRel);
     }
 }
 
@@ -197,7 +197,7 @@ impl Links {
         until: Instant,
     ) -> Result<Link, LinkError> {
         let counted = Counted(self.shared.clone());
-        if self.shared.proxy_links.fetch_add(1, Ordering::AcqRel) >= in_use_max {
+        if self.shared.links_in_use.fetch_add(1, Ordering::AcqRel) >= in_use_max {
             return Err(LinkError::TooMany);
         }
         while let Some(wire) = self.take_idle(host, port, dialect, login) {

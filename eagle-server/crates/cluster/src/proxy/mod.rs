@@ -64,13 +64,11 @@ mod relay_tests;
 pub use crate::outbound::Login;
 pub use dialect::Dialect;
 pub use forwarded_request::{
-    Answered, EXEC_ABORTED, Fate, ForwardedRequest, NamedScript, as_script, encode,
-    encode_transaction, failure, is_outage,
+    Answered, EXEC_ABORTED, Fate, ForwardedRequest, NamedScript, encode, encode_transaction,
+    failure, is_outage,
 };
 pub use link::{Link, LinkError, encode_unblock};
-pub use order::{Order, Ticket, detours};
+pub use order::{Order, Ticket};
 pub use pool::{Peer, Pool, ProxyShared};
 pub use redirection::{Redirection, refuses_script};
-pub use relay::{
-    Address, Channel, Held, Host, Owner, Relay, Subject, are_beginning, try_to_listen,
-};
+pub use relay::{Address, Channel, Held, Host, Owner, Relay, Subject};

@@ -136,11 +136,11 @@ impl Order {
             number: self.latest.load(),
         }
     }
-}
 
-/// How often requests of a client were redirected or repeated, and so perhaps answered by another node than the one that was asked.
-pub fn detours(order: &Order) -> u64 {
-    order.detours.load()
+    /// How often requests of a client were redirected or repeated, and so perhaps answered by another node than the one that was asked.
+    pub fn detours(&self) -> u64 {
+        self.detours.load()
+    }
 }
 
 /// The place of a request in its client's order.

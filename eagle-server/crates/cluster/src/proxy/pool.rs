@@ -88,8 +88,8 @@ impl Equivalent<LaneKey> for LaneRef<'_> {
 /// What the pools of all threads share.
 #[derive(Debug, Default)]
 pub struct ProxyShared {
-    /// How many links are in use. Earlier releases have this field in `Node`.
-    pub proxy_links: Arc<AtomicUsize>,
+    /// How many links are in use.
+    pub(super) links_in_use: AtomicUsize,
     pub(super) fences: Fences,
 }
 

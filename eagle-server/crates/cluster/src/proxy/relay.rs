@@ -161,20 +161,6 @@ pub struct Held {
     _entries: Vec<Arc<()>>,
 }
 
-/// Has the relay subscribe. Returns whether its first attempt for one of the subjects is still under way.
-pub fn are_beginning(relay: &Relay, subjects: Vec<Subject>) -> bool {
-    relay.hold(&subjects).1
-}
-
-/// Has the relay subscribe, and waits only for its first attempt for each subject.
-pub async fn try_to_listen(relay: &Relay, subjects: Vec<Subject>) -> Held {
-    let (held, _) = relay.hold(&subjects);
-    while relay.hold(&subjects).1 {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
-    held
-}
-
 impl Relay {
     /// Also returns whether a first attempt is under way.
     fn hold(&self, subjects: &[Subject]) -> (Held, bool) {
@@ -191,14 +177,8 @@ impl Relay {
         (Held { _entries: entries }, is_beginning)
     }
 
-    /// Subscribes to channels of other nodes. Completes when all are settled, or with an error when one is lost.
-    pub async fn listen(&self, names: Vec<Channel>) -> Result<Held, String> {
-        self.listen_to(names.into_iter().map(Subject::Shard).collect())
-            .await
-    }
-
-    /// The same for any subjects.
-    pub async fn listen_to(&self, subjects: Vec<Subject>) -> Result<Held, String> {
+    /// Subscribes at other nodes. Completes when all are settled, or with an error when one is lost.
+    pub async fn listen(&self, subjects: Vec<Subject>) -> Result<Held, String> {
         let (mut settled, mut entries) = (Vec::new(), Vec::new());
         {
             let mut channels = self.channels.lock();
@@ -360,6 +340,20 @@ impl Relay {
             (entry.state, entry.first_try_until) = (SubjectState::Open, None);
             trouble.clone_into(&mut entry.trouble);
         }
+    }
+
+    /// Has the relay subscribe. Returns whether its first attempt for one of the subjects is still under way.
+    pub fn are_beginning(&self, subjects: Vec<Subject>) -> bool {
+        self.hold(&subjects).1
+    }
+
+    /// Has the relay subscribe, and waits only for its first attempt for each subject.
+    pub async fn try_to_listen(&self, subjects: Vec<Subject>) -> Held {
+        let (held, _) = self.hold(&subjects);
+        while self.hold(&subjects).1 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        held
     }
 }
 

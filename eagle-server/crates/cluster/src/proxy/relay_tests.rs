@@ -154,11 +154,16 @@ fn messages_come_once_subscribed_and_end_with_the_last_client() {
         let asked = Rc::<RefCell<Vec<String>>>::default();
         let (relay, host) = start(owner(asked.clone(), false).await);
         let held = relay
-            .listen(vec![b"c"[..].into()])
+            .listen(vec![Subject::Shard(b"c"[..].into())])
             .await
             .expect("confirmed");
         // A second client needs no second subscription at the owner.
-        drop(relay.listen(vec![b"c"[..].into()]).await.expect("settled"));
+        drop(
+            relay
+                .listen(vec![Subject::Shard(b"c"[..].into())])
+                .await
+                .expect("settled"),
+        );
         until("the message", || *host.heard.borrow() == ["c=hi"]).await;
         drop(held);
         host.listeners.set(0);
@@ -256,7 +261,7 @@ fn a_channel_is_held_whoever_held_it_before() {
     run(async {
         let (relay, host) = (Relay::default(), one_client(Owner::Here));
         host.listeners.set(0);
-        let listen = || relay.listen(vec![b"c"[..].into()]);
+        let listen = || relay.listen(vec![Subject::Shard(b"c"[..].into())]);
         let look = || async { relay.look_at_all(&*host) };
         let (first, _) = tokio::join!(listen(), look());
         let (second, ..) = tokio::join!(listen(), async { drop(first) }, look());
@@ -271,7 +276,7 @@ fn a_slot_that_moves_is_followed() {
         let second = owner(Rc::default(), false).await;
         let (relay, host) = start(first);
         let _held = relay
-            .listen(vec![b"c"[..].into()])
+            .listen(vec![Subject::Shard(b"c"[..].into())])
             .await
             .expect("confirmed");
         *host.owner.borrow_mut() = second;
@@ -290,7 +295,7 @@ fn a_slot_that_moves_is_followed() {
 fn without_an_owner_the_clients_are_told() {
     run(async {
         let (relay, host) = start(Owner::At("127.0.0.1".to_owned(), NOBODY));
-        let refused = relay.listen(vec![b"c"[..].into()]).await;
+        let refused = relay.listen(vec![Subject::Shard(b"c"[..].into())]).await;
         assert!(refused.is_err_and(|why| !why.is_empty()));
         until("the end", || *host.heard.borrow() == ["lost c"]).await;
         relay.adopt([Channel::from(&b"d"[..])]);

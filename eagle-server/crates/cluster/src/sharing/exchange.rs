@@ -30,7 +30,7 @@ const STATUS_AGE_MAX: Duration = Duration::from_secs(30);
 const PROBLEMS_MAX: usize = 32;
 const PROBLEM_CHARS_MAX: usize = 300;
 
-/// The state, and the frames that wait for [`exchange`]. The bus never waits for the lock of the state.
+/// The state, and the frames that wait for [`Cluster::exchange_shared`]. The bus never waits for the lock of the state.
 #[derive(Default)]
 pub(crate) struct Sharing {
     state: Mutex<State>,
@@ -82,11 +82,6 @@ pub struct State {
     /// The same for the credentials.
     told_credentials: BTreeMap<NodeId, (u64, u64, Instant)>,
     retried_at: Option<Instant>,
-}
-
-/// Locks the shared values. Slots must be locked before, not after.
-pub fn lock(cluster: &Cluster) -> MutexGuard<'_, State> {
-    cluster.links().sharing.state.lock()
 }
 
 impl State {
@@ -296,89 +291,98 @@ pub struct Topics {
     pub is_changing_secret: bool,
 }
 
-/// Handles the frames that have arrived, and sends those that are due. Frames about other topics are dropped.
-pub fn exchange(cluster: &Cluster, topics: Topics) {
-    let links = cluster.links();
-    let (frames, _) = std::mem::take(&mut *links.sharing.inbox.lock());
-    if !topics.values && !topics.credentials {
-        return;
+impl Cluster {
+    /// Locks the shared values. Slots must be locked before, not after.
+    pub fn lock_shared(&self) -> MutexGuard<'_, State> {
+        self.links().sharing.state.lock()
     }
-    let (myself, reports) = cluster.look(|state| (state.my_id(), state.link_reports()));
-    let outbound = reports
-        .iter()
-        .filter(|report| report.direction == Direction::Outbound);
-    let routes: BTreeMap<_, _> = outbound.map(|report| (report.node, report.link)).collect();
-    let send = |to: &NodeId, frame: &Bytes| {
-        let link = routes
-            .get(to)
-            .filter(|link| links.admission.is_proved(**link));
-        link.map(|link| links.send(*link, frame.clone())).is_some()
-    };
-    let state = &mut *lock(cluster);
-    let mut arrived = Catalogue::default();
-    let mut pulling = Vec::new();
-    let messages = frames.iter().filter_map(|frame| wire::read_frame(frame));
-    // A node that was removed from the cluster may still know the secret.
-    for (sender, message, body) in messages.filter(|(sender, ..)| routes.contains_key(sender)) {
-        match message {
-            wire::CREDENTIALS => {
-                // It may have dropped this node's credentials while it had no link to it.
-                if !state.passwords.peer_credentials.contains_key(&sender) {
-                    state.told_credentials.remove(&sender);
+
+    /// Handles the frames that have arrived, and sends those that are due. Frames about other topics are dropped.
+    pub fn exchange_shared(&self, topics: Topics) {
+        let links = self.links();
+        let (frames, _) = std::mem::take(&mut *links.sharing.inbox.lock());
+        if !topics.values && !topics.credentials {
+            return;
+        }
+        let (myself, reports) = self.look(|state| (state.my_id(), state.link_reports()));
+        let outbound = reports
+            .iter()
+            .filter(|report| report.direction == Direction::Outbound);
+        let routes: BTreeMap<_, _> = outbound.map(|report| (report.node, report.link)).collect();
+        let send = |to: &NodeId, frame: &Bytes| {
+            let link = routes
+                .get(to)
+                .filter(|link| links.admission.is_proved(**link));
+            link.map(|link| links.send(*link, frame.clone())).is_some()
+        };
+        let state = &mut *self.lock_shared();
+        let mut arrived = Catalogue::default();
+        let mut pulling = Vec::new();
+        let messages = frames.iter().filter_map(|frame| wire::read_frame(frame));
+        // A node that was removed from the cluster may still know the secret.
+        for (sender, message, body) in messages.filter(|(sender, ..)| routes.contains_key(sender)) {
+            match message {
+                wire::CREDENTIALS => {
+                    // It may have dropped this node's credentials while it had no link to it.
+                    if !state.passwords.peer_credentials.contains_key(&sender) {
+                        state.told_credentials.remove(&sender);
+                    }
+                    state.passwords.note_credentials(sender, body);
                 }
-                state.passwords.note_credentials(sender, body);
+                _ if !topics.values => {}
+                wire::STATUS => state.note_status(sender, body),
+                wire::PASSWORDS => state.passwords.note(sender, body),
+                wire::HOLDERS => drop(state.holders.peers.insert(sender, body.to_vec())),
+                wire::PULL if !pulling.contains(&sender) => pulling.push(sender),
+                wire::ENTRIES => {
+                    drop(arrived.merge_all(&wire::read_entries(body).unwrap_or_default()))
+                }
+                _ => {}
             }
-            _ if !topics.values => {}
-            wire::STATUS => state.note_status(sender, body),
-            wire::PASSWORDS => state.passwords.note(sender, body),
-            wire::HOLDERS => drop(state.holders.peers.insert(sender, body.to_vec())),
-            wire::PULL if !pulling.contains(&sender) => pulling.push(sender),
-            wire::ENTRIES => drop(arrived.merge_all(&wire::read_entries(body).unwrap_or_default())),
-            _ => {}
         }
-    }
-    (state.passwords.peer_credentials).retain(|id, _| routes.contains_key(id));
-    let credentials = state.passwords.credentials.bytes();
-    let frame = wire::frame(myself, wire::CREDENTIALS, &credentials);
-    let hash = xxh3_64(&credentials);
-    tell(&mut state.told_credentials, &routes, hash, |id| {
-        if topics.is_changing_secret {
-            links.send(routes[id], frame.clone());
+        (state.passwords.peer_credentials).retain(|id, _| routes.contains_key(id));
+        let credentials = state.passwords.credentials.bytes();
+        let frame = wire::frame(myself, wire::CREDENTIALS, &credentials);
+        let hash = xxh3_64(&credentials);
+        tell(&mut state.told_credentials, &routes, hash, |id| {
+            if topics.is_changing_secret {
+                links.send(routes[id], frame.clone());
+            }
+            topics.is_changing_secret || send(id, &frame)
+        });
+        if !topics.values {
+            state.passwords.peers.clear();
+            return;
         }
-        topics.is_changing_secret || send(id, &frame)
-    });
-    if !topics.values {
-        state.passwords.peers.clear();
-        return;
-    }
-    state.merge(&arrived);
-    if !pulling.is_empty() {
-        let frame = wire::frame(myself, wire::ENTRIES, &state.spread.entries());
-        for id in &pulling {
-            send(id, &frame);
+        state.merge(&arrived);
+        if !pulling.is_empty() {
+            let frame = wire::frame(myself, wire::ENTRIES, &state.spread.entries());
+            for id in &pulling {
+                send(id, &frame);
+            }
         }
-    }
-    let unsent = wire::entries(&std::mem::take(&mut state.unsent));
-    if !unsent.is_empty() {
-        let frame = wire::frame(myself, wire::ENTRIES, &unsent);
-        for id in routes.keys() {
-            send(id, &frame);
+        let unsent = wire::entries(&std::mem::take(&mut state.unsent));
+        if !unsent.is_empty() {
+            let frame = wire::frame(myself, wire::ENTRIES, &unsent);
+            for id in routes.keys() {
+                send(id, &frame);
+            }
         }
+        if let Some(id) = state.retry() {
+            send(&id, &wire::frame(myself, wire::PULL, &[]));
+        }
+        let problems = state.own_report().problems.join("\n");
+        let status = [&state.digest().to_be_bytes()[..], problems.as_bytes()].concat();
+        let hash = xxh3_64(&status) ^ xxh3_64(&state.passwords.own) ^ xxh3_64(&state.holders.own);
+        let frame = wire::frame(myself, wire::STATUS, &status);
+        let passwords = wire::frame(myself, wire::PASSWORDS, &state.passwords.own);
+        (state.passwords.peers).retain(|id, _| routes.contains_key(id));
+        (state.holders.peers).retain(|id, _| routes.contains_key(id));
+        tell(&mut state.told, &routes, hash, |id| {
+            let holders = wire::frame(myself, wire::HOLDERS, &state.holders.own);
+            send(id, &passwords) && send(id, &holders) && send(id, &frame)
+        });
     }
-    if let Some(id) = state.retry() {
-        send(&id, &wire::frame(myself, wire::PULL, &[]));
-    }
-    let problems = state.own_report().problems.join("\n");
-    let status = [&state.digest().to_be_bytes()[..], problems.as_bytes()].concat();
-    let hash = xxh3_64(&status) ^ xxh3_64(&state.passwords.own) ^ xxh3_64(&state.holders.own);
-    let frame = wire::frame(myself, wire::STATUS, &status);
-    let passwords = wire::frame(myself, wire::PASSWORDS, &state.passwords.own);
-    (state.passwords.peers).retain(|id, _| routes.contains_key(id));
-    (state.holders.peers).retain(|id, _| routes.contains_key(id));
-    tell(&mut state.told, &routes, hash, |id| {
-        let holders = wire::frame(myself, wire::HOLDERS, &state.holders.own);
-        send(id, &passwords) && send(id, &holders) && send(id, &frame)
-    });
 }
 
 /// Calls `send` for each node that has not lately got the message with this hash on its present link.

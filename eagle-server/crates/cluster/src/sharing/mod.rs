@@ -18,7 +18,7 @@ pub(crate) mod wire;
 
 pub use catalogue::{Catalogue, Entry, Key, Kind, Version};
 pub(crate) use exchange::Sharing;
-pub use exchange::{Report, State, Topics, exchange, lock};
+pub use exchange::{Report, State, Topics};
 pub use holders::Holder;
 pub use keyring::{Keyring, Peer};
 pub use passwords::Passwords;

@@ -10,7 +10,7 @@ use super::profile::{SENDS_ONLY_OWN_EVENTS, TAKES_DETAILS};
 use super::rounds::Tally;
 use crate::NodeFlags;
 use crate::address::IpText;
-use crate::bus::{Body, Header, MessageFlags, encode_marked};
+use crate::bus::{Body, Header, MessageFlags, encode};
 use bytes::Bytes;
 use std::net::IpAddr;
 
@@ -229,7 +229,7 @@ impl ClusterState {
     }
 
     fn frame(&self, flags: MessageFlags, body: &Body) -> Bytes {
-        encode_marked(&self.header(flags), self.own_marks().0, body)
+        encode(&self.header(flags), body)
     }
 
     pub(super) fn send_frame(&mut self, link: LinkId, frame: Bytes) {
@@ -272,6 +272,7 @@ impl ClusterState {
                 .with(SENDS_ONLY_OWN_EVENTS)
                 .with(TAKES_DETAILS),
             has_networks: !me.networks.is_empty(),
+            marks: self.own_marks().0,
         }
     }
 }

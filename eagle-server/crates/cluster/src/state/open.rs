@@ -17,7 +17,6 @@ use super::slots::SlotTable;
 use super::succession::{Departure, Farewell};
 use super::traffic::Counters;
 use crate::address::{HostName, HumanName, IpText};
-use crate::bus::MessageKind;
 use crate::config_file::{ClusterFile, NodeLine, OpenSlot};
 use crate::endpoint::PreferredEndpoint;
 use crate::{NetworkAddress, NodeFlags, NodeId, Ports, SlotSet, Topology};
@@ -342,11 +341,6 @@ impl ClusterState {
         me.extensions = true;
         self.pending.health = true;
         self.pending.topology = true;
-    }
-
-    /// Ignores messages of this kind from now on; `None` for none.
-    pub fn ignore_messages(&mut self, kind: Option<MessageKind>) {
-        self.faults.ignored = kind;
     }
 
     /// Updates the state of replication. Call it before every tick.

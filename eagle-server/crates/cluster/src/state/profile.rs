@@ -16,7 +16,7 @@ use eagle_base::config::{Dialect, Differences};
 /// In each message of EagleDB: the sender knows all extensions of details. Redis and Valkey use only the three lowest flags.
 pub(super) const TAKES_DETAILS: MessageFlags = MessageFlags(0x40);
 
-/// In each message of EagleDB since 0.6.0: the sender [sends only its own events](crate::sends_only_own_events).
+/// In each message of EagleDB since 0.6.0: the sender [sends only its own events](Details::sends_only_own_events).
 pub(super) const SENDS_ONLY_OWN_EVENTS: MessageFlags = MessageFlags(0x20);
 
 /// A flag that Valkey sets in its headers since 8.0, the version that brought the addresses for clients.

@@ -7,7 +7,7 @@ use super::moves::MoveEvent;
 use super::node::NodeKey;
 use super::open::ClusterState;
 use crate::NodeFlags;
-use crate::bus::{Body, Header, Heartbeat, MessageFlags, decode, marks};
+use crate::bus::{Body, Header, Heartbeat, MessageFlags, decode};
 use crate::lossless::message::MODULE;
 use bytes::Bytes;
 
@@ -64,7 +64,7 @@ impl ClusterState {
             .lookup(&header.sender)
             .filter(|key| *key != self.myself)
         {
-            self.notify_lossless(LosslessEvent::Heard(key, Marks(marks(frame))));
+            self.notify_lossless(LosslessEvent::Heard(key, Marks(header.marks)));
         }
     }
 

@@ -155,23 +155,19 @@ impl ClusterState {
     }
 
     /// `CLUSTER NODES`.
-    pub fn nodes_text(&self, client: impl Into<Entrance>) -> String {
-        let audience = self.audience(client.into());
+    pub fn nodes_text(&self, client: Entrance) -> String {
+        let audience = self.audience(client);
         let line = |key: &NodeKey| self.told_line(*key, audience) + "\n";
         self.names.values().map(line).collect()
     }
 
     /// `CLUSTER REPLICAS id`: one line of `CLUSTER NODES` for each.
-    pub fn replicas_text(
-        &self,
-        id: &[u8],
-        client: impl Into<Entrance>,
-    ) -> Result<Vec<String>, AdminError> {
+    pub fn replicas_text(&self, id: &[u8], client: Entrance) -> Result<Vec<String>, AdminError> {
         let key = self.known(id)?;
         if self.node(key).is_replica() {
             return Err(AdminError::Refused("The specified node is not a master"));
         }
-        let audience = self.audience(client.into());
+        let audience = self.audience(client);
         let line = |key: &NodeKey| self.told_line(*key, audience);
         Ok(self.listed_replicas(key).iter().map(line).collect())
     }
@@ -356,8 +352,8 @@ impl ClusterState {
     }
 
     /// `CLUSTER SLOTS`.
-    pub fn slots_report(&self, client: impl Into<Entrance>) -> SlotsReport {
-        let audience = self.audience(client.into());
+    pub fn slots_report(&self, client: Entrance) -> SlotsReport {
+        let audience = self.audience(client);
         let mut report = SlotsReport::default();
         let mut places: BTreeMap<NodeKey, usize> = BTreeMap::new();
         let mut first = 0;
@@ -413,13 +409,8 @@ impl ClusterState {
         }
     }
 
-    /// `CLUSTER SHARDS`, for a client outside all announced networks.
-    pub fn shards(&self) -> Vec<ShardReport> {
-        self.shards_for(Entrance::default())
-    }
-
     /// `CLUSTER SHARDS`.
-    pub fn shards_for(&self, client: Entrance) -> Vec<ShardReport> {
+    pub fn shards(&self, client: Entrance) -> Vec<ShardReport> {
         let audience = self.audience(client);
         let primaries = self
             .names
@@ -517,6 +508,7 @@ impl ClusterState {
                     .primary
                     .and_then(|primary| places.get(&primary).copied()),
                 shard: self.shard_of(*key),
+                details: node.details.clone(),
             }
         });
         let myself = keys
@@ -526,7 +518,6 @@ impl ClusterState {
         let mut builder = TopologyBuilder::new(nodes.collect(), myself);
         for key in &keys {
             builder.owner(&self.node(*key).slots, places[key]);
-            builder.details(places[key], self.node(*key).details.clone());
         }
         let place = |open: &BTreeMap<u16, NodeKey>| {
             open.iter()

@@ -4,7 +4,7 @@ use crate::world::{Host, HostIndex};
 use bytes::Bytes;
 use eagle_cluster::bus::{Body, decode};
 use eagle_cluster::state::ClusterState;
-use eagle_cluster::{NodeFlags, NodeId, NodeIndex, SLOT_COUNT, SlotSet, Topology};
+use eagle_cluster::{Entrance, NodeFlags, NodeId, NodeIndex, SLOT_COUNT, SlotSet, Topology};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -104,7 +104,7 @@ impl Checks {
             voters.len(),
             host.state
                 .as_ref()
-                .map_or_else(String::new, |state| state.nodes_text(false))
+                .map_or_else(String::new, |state| state.nodes_text(Entrance::default()))
         );
     }
 

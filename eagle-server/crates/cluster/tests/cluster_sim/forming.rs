@@ -4,6 +4,7 @@
 //! run, and so does an empty node in place of data. After the faults, all hosts must agree on one cluster without dead nodes.
 
 use crate::world::{BUS_PORT, HostIndex, Weather, World, ip_of};
+use eagle_cluster::Entrance;
 use eagle_cluster::NodeId;
 use eagle_cluster::state::forming::{self, Line, Lookup};
 use eagle_cluster::state::{ClusterState, Config, Takeover};
@@ -133,7 +134,8 @@ impl Run {
             .hosts
             .iter()
             .filter_map(|host| host.state.as_ref());
-        let report = |state: &ClusterState| state.nodes_text(false) + &reason(state) + "\n\n";
+        let report =
+            |state: &ClusterState| state.nodes_text(Entrance::default()) + &reason(state) + "\n\n";
         panic!("no agreement:\n{}", states.map(report).collect::<String>());
     }
 
@@ -320,7 +322,11 @@ impl Run {
                     &words[8..]
                 )
             };
-            state.nodes_text(false).lines().map(line).collect()
+            state
+                .nodes_text(Entrance::default())
+                .lines()
+                .map(line)
+                .collect()
         };
         let states = || hosts.iter().filter_map(|host| host.state.as_ref());
         let views: BTreeSet<BTreeSet<String>> = states().map(view).collect();
@@ -356,7 +362,7 @@ fn primary_of(state: &ClusterState) -> Option<(NodeId, Option<u16>)> {
     if state.my_claim().0 {
         return None;
     }
-    let text = state.nodes_text(false);
+    let text = state.nodes_text(Entrance::default());
     let primary = text
         .lines()
         .find(|line| line.contains("myself"))?

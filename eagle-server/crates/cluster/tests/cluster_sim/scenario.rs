@@ -2,7 +2,7 @@
 
 use crate::world::{HostIndex, Weather, World, ip_of};
 use eagle_cluster::state::{Config, Takeover};
-use eagle_cluster::{NodeFlags, NodeId, SLOT_COUNT};
+use eagle_cluster::{Entrance, NodeFlags, NodeId, SLOT_COUNT};
 use rand::RngExt;
 use std::collections::BTreeSet;
 
@@ -154,7 +154,7 @@ fn create(world: &mut World, plan: &Plan) {
     let knows_all = |world: &World| {
         let count = world.hosts.len();
         world.hosts.iter().all(|host| {
-            let text = host.state.as_ref().unwrap().nodes_text(false);
+            let text = host.state.as_ref().unwrap().nodes_text(Entrance::default());
             text.lines().count() == count && !text.contains("handshake")
         })
     };
@@ -287,7 +287,11 @@ fn wait(world: &mut World, plan: &Plan, reached: impl Fn(&World) -> bool, what: 
     }
     for host in &world.hosts {
         if let Some(state) = &host.state {
-            println!("{}{}", state.nodes_text(false), state.info_text());
+            println!(
+                "{}{}",
+                state.nodes_text(Entrance::default()),
+                state.info_text()
+            );
         }
     }
     panic!("not reached within 60 node timeouts: {what}");

@@ -207,6 +207,7 @@ impl ClusterState {
         let sender = NodeId::parse(&[b'0'; NodeId::BYTES]).expect("zeros are digits");
         let header = Header {
             sender,
+            marks: 0,
             ..self.header(MessageFlags::default())
         };
         let body = Body::Module {

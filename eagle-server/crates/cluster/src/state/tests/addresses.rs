@@ -43,7 +43,7 @@ fn tells_networks(effects: &[Effect]) -> bool {
 }
 
 /// The address of slot 100, which is the first peer's.
-fn told(bench: &Bench, client: impl Into<Entrance>) -> String {
+fn told(bench: &Bench, client: Entrance) -> String {
     let topology = bench.state.topology();
     let (host, port) = topology.endpoint(topology.owner(100).unwrap(), client);
     format!("{host}:{port}")
@@ -65,7 +65,7 @@ fn networks_go_only_to_nodes_that_have_some_and_last_while_they_do() {
     assert!(tells_networks(&bench.state.drain_effects()), "unasked");
     bench.say(0, &ping());
     assert_eq!(told(&bench, outsider()), "there:7002");
-    assert_eq!(told(&bench, false), "10.0.0.97:7000");
+    assert_eq!(told(&bench, Entrance::default()), "10.0.0.97:7000");
 
     let file = ClusterFile::parse(&bench.state.config_text()).unwrap();
     let restarted = ClusterState::new(with_network(), file.as_ref(), [9; 32], bench.now_ms);
@@ -91,7 +91,11 @@ fn the_second_port_is_kept_by_its_kind() {
             ..config()
         };
         bench.state = ClusterState::new(config, file.as_ref(), [9; 32], bench.now_ms);
-        assert_eq!(told(&bench, false), "10.0.0.97:7000");
-        assert_eq!(told(&bench, true), "10.0.0.97:7100");
+        assert_eq!(told(&bench, Entrance::default()), "10.0.0.97:7000");
+        let with_tls = Entrance {
+            has_tls: true,
+            local: None,
+        };
+        assert_eq!(told(&bench, with_tls), "10.0.0.97:7100");
     }
 }

@@ -15,7 +15,7 @@ fn a_stranger_is_met_but_a_strangers_ping_is_only_answered() {
     ));
     assert_eq!(
         (
-            bench.state.nodes_text(false).lines().count(),
+            bench.state.nodes_text(Entrance::default()).lines().count(),
             bench.state.epochs().0
         ),
         (1, 1)
@@ -27,7 +27,7 @@ fn a_stranger_is_met_but_a_strangers_ping_is_only_answered() {
             &Body::Meet(Heartbeat::default()),
         );
     }
-    let nodes = bench.state.nodes_text(false);
+    let nodes = bench.state.nodes_text(Entrance::default());
     assert_eq!(
         nodes.matches("handshake").count(),
         1,
@@ -39,7 +39,7 @@ fn a_stranger_is_met_but_a_strangers_ping_is_only_answered() {
     );
     bench.pass(T + 200, &[]);
     assert_eq!(
-        bench.state.nodes_text(false).lines().count(),
+        bench.state.nodes_text(Entrance::default()).lines().count(),
         1,
         "an unanswered handshake expires"
     );
@@ -104,7 +104,7 @@ fn a_node_whose_address_another_has_taken_fails_by_a_quorum() {
 #[test]
 fn a_message_with_my_own_name_changes_nothing() {
     let mut bench = three_voters();
-    let before = bench.state.nodes_text(false);
+    let before = bench.state.nodes_text(Entrance::default());
     let link = bench
         .state
         .on_accept(ip("10.9.9.9"), ip("10.0.0.1"), START_MS);
@@ -121,7 +121,10 @@ fn a_message_with_my_own_name_changes_nothing() {
         bench.receive(link, &forged, &body);
     }
     assert_eq!(
-        (bench.state.nodes_text(false), bench.state.epochs().0),
+        (
+            bench.state.nodes_text(Entrance::default()),
+            bench.state.epochs().0
+        ),
         (before, 3)
     );
 }
@@ -129,11 +132,11 @@ fn a_message_with_my_own_name_changes_nothing() {
 #[test]
 fn messages_of_an_ignored_kind_have_no_effect() {
     let mut bench = three_voters();
-    bench.state.ignore_messages(Some(MessageKind::Ping));
+    bench.state.faults().ignored = Some(MessageKind::Ping);
     assert!(sent(&bench.say(0, &ping())).is_empty());
     let meet = Body::Meet(Heartbeat::default());
     assert!(matches!(sent(&bench.say(0, &meet))[..], [Body::Pong(_)]));
-    bench.state.ignore_messages(None);
+    bench.state.faults().ignored = None;
     assert!(matches!(sent(&bench.say(0, &ping()))[..], [Body::Pong(_)]));
 }
 
@@ -265,14 +268,22 @@ fn later_extensions_go_only_to_peers_that_know_them() {
         [0],
         "a peer of 7.0 with a host name"
     );
-    assert!(bench.state.nodes_text(false).contains(",there "));
+    assert!(
+        bench
+            .state
+            .nodes_text(Entrance::default())
+            .contains(",there ")
+    );
     assert_eq!(
         kinds(&mut bench, vec![Extension::ShardId(id(b's'))]),
         [0, 3],
         "a peer of 7.2"
     );
     assert!(
-        !bench.state.nodes_text(false).contains(",there "),
+        !bench
+            .state
+            .nodes_text(Entrance::default())
+            .contains(",there "),
         "a host name no longer told is gone"
     );
 }
@@ -283,7 +294,10 @@ fn reset_forgets_and_a_hard_one_forgets_the_name_too() {
     let now_ms = bench.now_ms;
     assert!(bench.state.reset(false, false, now_ms).is_err());
     bench.state.reset(false, true, now_ms).unwrap();
-    assert_eq!(bench.state.nodes_text(false).lines().count(), 1);
+    assert_eq!(
+        bench.state.nodes_text(Entrance::default()).lines().count(),
+        1
+    );
     assert_eq!((bench.state.my_id(), bench.state.epochs().0), (id(b'm'), 3));
     bench.state.reset(true, true, now_ms).unwrap();
     assert_ne!(bench.state.my_id(), id(b'm'));

@@ -22,7 +22,7 @@ fn warnings(bench: &mut Bench, flags: MessageFlags) -> Vec<String> {
 fn outdated(bench: &Bench) -> Vec<NodeId> {
     let topology = bench.state.topology();
     let nodes = topology.nodes();
-    let outdated = nodes.filter(|(index, _)| topology.is_outdated(*index));
+    let outdated = nodes.filter(|(_, node)| node.details.is_outdated);
     outdated.map(|(_, node)| node.id).collect()
 }
 

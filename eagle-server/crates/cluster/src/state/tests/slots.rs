@@ -142,11 +142,16 @@ fn lost_slots_are_reported_and_who_loses_all_follows() {
     );
     let becomes = |effect: &Effect| matches!(effect, Effect::BecomeReplicaOf { primary, .. } if *primary == id(b'a'));
     assert!(effects.iter().any(becomes));
-    assert!(bench.state.nodes_text(false).contains("myself,slave"));
     assert!(
         bench
             .state
-            .replicas_text(id(b'a').as_bytes(), false)
+            .nodes_text(Entrance::default())
+            .contains("myself,slave")
+    );
+    assert!(
+        bench
+            .state
+            .replicas_text(id(b'a').as_bytes(), Entrance::default())
             .unwrap()[0]
             .contains("myself,slave")
     );
@@ -203,7 +208,7 @@ fn keys_found_at_the_start_decide_whose_their_slots_are() {
     bench
         .state
         .adopt_keys(&[1, 150, 5000].into_iter().collect(), now_ms);
-    let nodes = bench.state.nodes_text(false);
+    let nodes = bench.state.nodes_text(Entrance::default());
     assert!(
         nodes.contains(&format!("0-99 5000 [150-<-{}]", id(b'a'))),
         "{nodes}"
@@ -223,7 +228,7 @@ fn the_report_names_the_servers_of_many_ranges_once() {
         .filter(|slot| slot % 2 == 1 || *slot > 200)
         .collect();
     bench.say(1, &ping());
-    let report = bench.state.slots_report(false);
+    let report = bench.state.slots_report(Entrance::default());
     let serving = |slot: u16| {
         let mut ranges = report.ranges.iter();
         let range = ranges.find(|range| (range.first..=range.last).contains(&slot))?;
