@@ -14,7 +14,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 Word = str | bytes | int | float
 
@@ -227,7 +227,7 @@ class Server:
         self.dir = folder or tempfile.mkdtemp(prefix=f"server-{name}-", dir=parent)
         self.process: subprocess.Popen[bytes] | None = None
 
-    def __enter__(self) -> "Server":
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -22,45 +22,15 @@ import os
 import random
 import time
 
-from servers import Server
+from harness import Connection, Server
 
 BATCH = 100
-
-
-class Client:
-    def __init__(self, server):
-        self.socket = server.connect()
-        self.replies = self.socket.makefile("rb", 1 << 20)
-
-    def call(self, *requests):
-        """Sends requests at once; their replies, of which arrays are not read."""
-        self.socket.sendall(self.encode(requests))
-        return [self.reply() for _ in requests]
-
-    @staticmethod
-    def encode(requests):
-        parts = []
-        for request in requests:
-            parts.append(b"*%d\r\n" % len(request))
-            for word in request:
-                word = word if isinstance(word, bytes) else str(word).encode()
-                parts.append(b"$%d\r\n%s\r\n" % (len(word), word))
-        return b"".join(parts)
-
-    def reply(self):
-        line = self.replies.readline()
-        if line[:1] == b"-":
-            raise SystemExit(f"unexpected reply: {line.decode()}")
-        if line[:1] != b"$":
-            return line[1:-2]
-        length = int(line[1:])
-        return self.replies.read(length + 2)[:-2] if length >= 0 else None
 
 
 def cache(policy):
     def run(client, scale, chance):
         keys, requests = int(60_000 * scale), int(300_000 * scale)
-        client.call(("CONFIG", "SET", "maxmemory", int(scale * 150e6)), ("CONFIG", "SET", "maxmemory-policy", policy))
+        client.pipeline(("CONFIG", "SET", "maxmemory", int(scale * 150e6)), ("CONFIG", "SET", "maxmemory-policy", policy))
         # Many small values and few large ones, about as many bytes of each.
         sizes = [int(100 * 2000 ** (chance.random() ** 2)) for _ in range(keys)]
         weights = list(itertools.accumulate(1 / (rank + 10) ** 0.9 for rank in range(keys)))
@@ -68,12 +38,12 @@ def cache(policy):
         for _ in range(requests // BATCH):
             wanted = {bisect.bisect(weights, chance.random() * weights[-1]) for _ in range(BATCH)}
             wanted = [min(key, keys - 1) for key in wanted]
-            found = client.call(*(("GETRANGE", f"cache:{key}", 0, 0) for key in wanted))
+            found = client.pipeline(*(("GETRANGE", f"cache:{key}", 0, 0) for key in wanted))
             missed = [key for key, value in zip(wanted, found) if not value]
             run.seen += len(wanted)
             hits += len(wanted) - len(missed)
             if missed:
-                client.call(*(("SET", f"cache:{key}", content[: sizes[key]]) for key in missed))
+                client.pipeline(*(("SET", f"cache:{key}", content[: sizes[key]]) for key in missed))
         rate, run.seen = 100 * hits / run.seen, 0
         return f"{rate:.1f}"
 
@@ -85,7 +55,7 @@ def sessions(client, scale, chance):
     for size in (100, 900, 4000):
         for first in range(0, int(40_000_000 * scale) // size, BATCH):
             content = b"s" * chance.randint(size // 2, 3 * size // 2)
-            client.call(*(("SET", f"session:{size}:{first + i}", content, "EX", 1 + i % 3) for i in range(BATCH)))
+            client.pipeline(*(("SET", f"session:{size}:{first + i}", content, "EX", 1 + i % 3) for i in range(BATCH)))
 
 
 def queues(client, scale, chance):
@@ -93,9 +63,9 @@ def queues(client, scale, chance):
         count = int(40_000_000 * scale) // size
         for first in range(0, count, BATCH):
             content = b"q" * chance.randint(size // 2, 3 * size // 2)
-            client.call(*(("RPUSH", f"queue:{i % 10}", content) for i in range(BATCH)))
+            client.pipeline(*(("RPUSH", f"queue:{i % 10}", content) for i in range(BATCH)))
         for _ in range(0, count * 7 // 8, BATCH):
-            client.call(*(("LPOP", f"queue:{i % 10}") for i in range(BATCH)))
+            client.pipeline(*(("LPOP", f"queue:{i % 10}") for i in range(BATCH)))
 
 
 def collections(client, scale, chance):
@@ -104,11 +74,11 @@ def collections(client, scale, chance):
         for first in range(0, members, BATCH):
             content = b"c" * chance.randint(size // 2, 3 * size // 2)
             numbers = range(first, first + BATCH)
-            client.call(
+            client.pipeline(
                 *(("HSET", f"hash:{size}:{i % 16}", f"field:{i}", content) for i in numbers),
                 *(("ZADD", f"zset:{size}:{i % 16}", i, f"member:{i}") for i in numbers),
             )
-        client.call(*(("DEL", f"{kind}:{size}:{i}") for kind in ("hash", "zset") for i in range(16) if i % 8))
+        client.pipeline(*(("DEL", f"{kind}:{size}:{i}") for kind in ("hash", "zset") for i in range(16) if i % 8))
 
 
 WORKLOADS = {
@@ -121,10 +91,10 @@ WORKLOADS = {
 
 
 def probe(server, is_over, times):
-    client, waits = Client(server), []
+    client, waits = Connection(server.connect()), []
     while not is_over.is_set():
         began = time.monotonic()
-        client.call(("GET", "probe"))
+        client.pipeline(("GET", "probe"))
         waits.append(time.monotonic() - began)
         time.sleep(0.002)
     waits.sort()
@@ -142,7 +112,7 @@ def age(server, workload, scale):
     is_over, times = multiprocessing.Event(), multiprocessing.Queue()
     prober = multiprocessing.Process(target=probe, args=(server, is_over, times))
     prober.start()
-    result = workload(Client(server), scale, random.Random(1)) or "-"
+    result = workload(Connection(server.connect()), scale, random.Random(1)) or "-"
     time.sleep(10)
     is_over.set()
     p99, worst = times.get()

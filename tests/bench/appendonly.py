@@ -13,7 +13,8 @@ import os
 import statistics
 import subprocess
 
-from servers import Server, load, redis_8_8
+from harness import Server
+from servers import load, redis_8_8
 
 POLICIES = {"off": ["--appendonly", "no"]} | {
     policy: ["--appendonly", "yes", "--appendfsync", policy, "--auto-aof-rewrite-percentage", "0"]

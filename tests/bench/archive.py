@@ -15,18 +15,20 @@ import statistics
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from servers import Server, free_ports, load, redis_8_8
+from harness import Server, free_ports, wait_until
+from servers import load, redis_8_8
 
 SET = ["-t", "set", "-d", "100"]
 # Nothing is lost while the archiver shares two cores with the server and its clients.
 BACKLOG = ["--repl-backlog-size", "256mb", "--repl-diskless-sync-delay", "0"]
 LOGGED = ["--appendonly", "yes", "--auto-aof-rewrite-percentage", "0"]
 LAG_SECONDS_MAX = 5.0
+PATIENCE_S = 600
 PORTS = free_ports()
 
 # A figure's name and value, and the name and value of its reference. Less is better in both.
@@ -35,12 +37,9 @@ Row = tuple[str, float, str, float]
 
 @contextmanager
 def running(program: str, *options: str) -> Iterator[Server]:
-    server = Server("archive", [program, *options], next(PORTS))
-    try:
+    with Server("archive", [program, *options], next(PORTS)) as server:
         server.start()
         yield server
-    finally:
-        server.remove()
 
 
 @contextmanager
@@ -53,18 +52,10 @@ def command(binary: str, line: list[str], server: Server) -> Iterator[subprocess
         process.wait()
 
 
-def wait_until(what: str, holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 600
-    while not holds():
-        if time.monotonic() > deadline:
-            raise SystemExit(f"waited in vain for {what}")
-        time.sleep(0.05)
-
-
 def wait_for_instant(server: Server, field: str) -> None:
     """Waits until the archive or the standby has all writes so far."""
     asked_ms = time.time() * 1000
-    wait_until(field, lambda: int(server.info("archive").get(field, 0)) > asked_ms)
+    wait_until(field, lambda: int(server.info("archive").get(field, 0)) > asked_ms, PATIENCE_S)
 
 
 @contextmanager
@@ -97,7 +88,7 @@ def primary_cost(binary: str, requests: int) -> Iterator[Row]:
         return {depth: load(server, SET, depth, count, requests // 10)[1] for depth, count in ((1, requests // 5), (16, requests))}
 
     with running(binary, *BACKLOG) as server, running(binary, "--replicaof", "127.0.0.1", str(server.port)) as replica:
-        wait_until("the replica", lambda: replica.info("replication")["master_link_status"] == "up")
+        wait_until("the replica", lambda: replica.info("replication")["master_link_status"] == "up", PATIENCE_S)
         replicated = measure(server)
     with running(binary, *BACKLOG) as server, archived(binary, server) as (_, archiver):
         for depth, micros in measure(server).items():
@@ -118,7 +109,7 @@ def restore_beside_redis(binary: str, server: Server, requests: int) -> Restored
     result = Restored()
     server.call("BGREWRITEAOF")
     busy = ("aof_rewrite_scheduled", "aof_rewrite_in_progress")
-    wait_until("the rewrite", lambda: all(value == "0" for name, value in server.info("persistence").items() if name in busy))
+    wait_until("the rewrite", lambda: all(value == "0" for name, value in server.info("persistence").items() if name in busy), PATIENCE_S)
     with archived(binary, server) as (folder, archiver):
         if requests:
             load(server, SET, 64, requests, requests // 10)
@@ -184,7 +175,7 @@ def standby_lag(binary: str, requests: int) -> Iterator[Row]:
                 has_reached(0)
                 time.sleep(max(0.0, began + (burst + 1) / 2 - time.monotonic()))
             seconds, ended_ms = time.monotonic() - began, time.time() * 1000
-            wait_until("the standby", lambda: has_reached(ended_ms))
+            wait_until("the standby", lambda: has_reached(ended_ms), PATIENCE_S)
     yield "standby's longest lag at half of the top rate, s", max(lags), "the limit", LAG_SECONDS_MAX
     yield "time between those writes, µs", seconds / (bursts * rate / 2) * 1e6, "at half of the top rate", 1e6 / rate
 

@@ -11,8 +11,8 @@ import contextlib
 import os
 import random
 
+from harness import Server, free_ports
 from json_documents import batches, send, show
-from servers import Server, free_ports
 
 ROUNDS = 3
 

@@ -12,7 +12,7 @@ import shlex
 import time
 
 import records
-from ageing import Client
+from harness import Connection
 from misses import Cache
 from servers import peers
 
@@ -30,12 +30,12 @@ def keys_per_gib(name: str, command: list[str], values: list[bytes], options: ar
             primary.call("CONFIG SET repl-diskless-sync-delay 0")
             replica.server.call(f"REPLICAOF 127.0.0.1 {primary.port}")
             primary.call("WAIT 1 0")
-        client, due = Client(primary), time.monotonic()
+        client, due = Connection(primary.connect()), time.monotonic()
         entries = enumerate(itertools.cycle(values))
         while 2 * int(primary.info("stats")["evicted_keys"]) <= int(primary.call("DBSIZE")[1:]):
             for _ in range(10):
                 batch = [(b"SET", b"key:%012d" % number, value) for number, value in itertools.islice(entries, BATCH)]
-                client.call(*batch)
+                client.pipeline(*batch)
                 # Only compression depends on the rate.
                 due += sum(len(words[2]) for words in batch) / options.rate / 2**20 if name == "eagledb" else 0
                 time.sleep(max(due - time.monotonic(), 0))

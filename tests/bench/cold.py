@@ -27,7 +27,7 @@ import time
 from pathlib import Path
 
 from cgroups import MemoryGroup
-from servers import Server, wire
+from harness import Server, wire
 
 VALUE_BYTES, CLIENTS = 400, 50
 # One key in so many is hot. Each has a page of its own, so together they take a sixth of the memory.

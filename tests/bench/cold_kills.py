@@ -18,7 +18,7 @@ import subprocess
 import time
 
 from cgroups import MemoryGroup
-from servers import Server
+from harness import Server, encode
 
 RATIO, MEAN_BYTES, BATCH, CLIENTS = 20, 500, 32, 8
 # One key in so many is a field of a large hash, of which there are so many.
@@ -30,10 +30,6 @@ def value(number, version):
     return unit * (10 + (number + version) % 48)
 
 
-def command(*words):
-    return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words)
-
-
 def place(number):
     """The prefix of the commands for a key, and the words that name it."""
     if number % FIELD_SHARE == 0:
@@ -43,12 +39,12 @@ def place(number):
 
 def write(number, version):
     prefix, name = place(number)
-    return command(prefix + b"SET", *name, value(number, version))
+    return encode([prefix + b"SET", *name, value(number, version)])
 
 
 def read(number):
     prefix, name = place(number)
-    return command(prefix + b"GET", *name)
+    return encode([prefix + b"GET", *name])
 
 
 class Client:

@@ -15,8 +15,9 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
-from moves import ask, wait_until
-from servers import Server, free_ports, peer
+from harness import Server, encode, free_ports, wait_until
+from moves import ask
+from servers import peer
 
 STALL_MAX_MS = 50
 NODE_TIMEOUT_MS = 3000
@@ -65,7 +66,7 @@ def fill(server: Server, kind: str, elements: int) -> None:
     # Random bytes cannot be compressed.
     value = random.Random(1).randbytes(elements * STRING_BYTES)
     with server.connect() as connection:
-        connection.sendall(b"*3\r\n$3\r\nSET\r\n$5\r\nlarge\r\n$%d\r\n%s\r\n" % (len(value), value))
+        connection.sendall(encode(["SET", "large", value]))
         connection.recv(100)
 
 
@@ -112,10 +113,10 @@ def agreement_ms(nodes: list[Server], victim: Server) -> float:
     def is_healthy(node: Server) -> bool:
         return count(node, "master") == len(nodes) - 1 and node.call("CLUSTER INFO") == b"cluster_state:ok"
 
-    wait_until("a healthy cluster", lambda: all(map(is_healthy, nodes)), 60)
+    wait_until("a healthy cluster", lambda: all(map(is_healthy, nodes)), 60, 0.005)
     victim.stop(signal.SIGKILL)
     began = time.monotonic()
-    wait_until("the agreement", lambda: all(count(node, "master,fail") for node in nodes if node is not victim), 60)
+    wait_until("the agreement", lambda: all(count(node, "master,fail") for node in nodes if node is not victim), 60, 0.005)
     took = time.monotonic() - began
     victim.start()
     return 1000 * took

@@ -16,14 +16,14 @@ import subprocess
 import time
 from collections.abc import Iterator
 
-from servers import Server
+from harness import Server
 
 POOLS = {"file": "eagle.pool", "shm": "shm:eagle.pool", "memory": ""}
 
 
 def written(server: Server) -> int:
     """Bytes that the server has made the kernel write so far. A page counts when it is first changed after a sync."""
-    with open(f"/proc/{server.process.pid}/io") as figures:
+    with open(f"/proc/{server.pid}/io") as figures:
         return next(int(line.split()[1]) for line in figures if line.startswith("write_bytes:"))
 
 

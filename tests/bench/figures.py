@@ -35,7 +35,8 @@ import sys
 import time
 
 import memory
-from servers import Server, peers
+from harness import Server
+from servers import peers
 from throughput import cluster, throughput
 
 PARTS = ["throughput", "cluster", "memory", "restart", "snapshot", "counts", "speed", "crashes"]

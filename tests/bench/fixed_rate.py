@@ -21,7 +21,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import records
-from servers import free_ports, peers
+from harness import free_ports
+from servers import peers
 from table import named
 from workloads import setups
 from workloads.model import Command, Traffic

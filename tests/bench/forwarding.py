@@ -13,7 +13,7 @@ import statistics
 import subprocess
 import time
 
-from servers import Server
+from harness import Server
 
 KEYS, CLIENTS = 100_000, 50
 

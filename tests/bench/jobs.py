@@ -18,7 +18,8 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from servers import Server, free_ports, peers
+from harness import Server, free_ports
+from servers import peers
 from table import named
 from workloads import bullmq, setups
 from workloads.model import WORK
@@ -42,7 +43,7 @@ def title(library: str, node: str = "primary") -> str:
 
 
 def wakeups(server: Server) -> int:
-    statuses = Path(f"/proc/{server.process.pid}/task").glob("*/status")
+    statuses = Path(f"/proc/{server.pid}/task").glob("*/status")
     return sum(int(re.findall(r"(?m)^voluntary_ctxt_switches:\s+(\d+)", status.read_text())[0]) for status in statuses)
 
 

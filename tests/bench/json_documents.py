@@ -14,7 +14,7 @@ import random
 import struct
 import time
 
-from servers import Replies, Server, free_ports
+from harness import Replies, Server, encode, free_ports
 
 RECORD = (
     '{"id":1234567,"name":"Maria Andersson","email":"maria.andersson@example.com","age":34,"active":true,'
@@ -35,8 +35,7 @@ def embedding() -> str:
 
 def batches(requests: list[list[str]]) -> list[tuple[int, bytes]]:
     """The requests as they go over the wire, in pipelines: the number of requests, and their bytes."""
-    bulks = [[f"${len(word)}\r\n{word}\r\n" for word in words] for words in requests]
-    wires = [f"*{len(words)}\r\n{''.join(words)}".encode() for words in bulks]
+    wires = [encode(words) for words in requests]
     size = max(1, min(PIPELINE, PIPELINE_BYTES // len(wires[0])))
     return [(len(wires[at:at + size]), b"".join(wires[at:at + size]) + b"PING\r\n") for at in range(0, len(wires), size)]
 

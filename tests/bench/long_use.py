@@ -20,7 +20,8 @@ import subprocess
 import time
 from pathlib import Path
 
-from servers import Replies, Server, free_ports, peers
+from harness import Replies, Server, free_ports
+from servers import peers
 from workloads.datasets import DATASETS, PIECES, TURNOVERS, trace
 
 PRESETS = {"no preset": [], "durable": ["--preset", "durable"], "cache": ["--preset", "cache"]}
@@ -45,16 +46,16 @@ class Subject:
         self.connection.sendall(self.pieces[number] + b"PING\r\n")
 
     def present(self) -> dict[str, int]:
-        status = Path(f"/proc/{self.server.process.pid}/status").read_text()
+        status = Path(f"/proc/{self.server.pid}/status").read_text()
         heap, info = 1024 * int(re.findall(r"RssAnon:\s+(\d+)", status)[0]), self.server.info("everything")
         if "pool_clock_bytes" not in info:
             return dict.fromkeys(MEASURES, heap)
-        pool = Path(f"/proc/{self.server.process.pid}/cwd/eagle.pool")
+        pool = Path(f"/proc/{self.server.pid}/cwd/eagle.pool")
         cached = subprocess.run(["fincore", "--bytes", "--noheadings", "--output", "RES", pool], check=True, capture_output=True).stdout
         return {"whole": heap + int(cached), "data": int(info["allocator_active"]) + int(info["pool_clock_bytes"])}
 
     def cpu_seconds(self) -> float:
-        return sum(int(task.read_text().split()[0]) for task in Path(f"/proc/{self.server.process.pid}/task").glob("*/schedstat")) / 1e9
+        return sum(int(task.read_text().split()[0]) for task in Path(f"/proc/{self.server.pid}/task").glob("*/schedstat")) / 1e9
 
     def taken(self) -> dict[str, float]:
         """MiB by each measure."""

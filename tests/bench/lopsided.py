@@ -13,7 +13,8 @@ import time
 from collections.abc import Callable, Iterator
 
 from delays import running
-from servers import Replies, Server, peer
+from harness import Replies, Server
+from servers import peer
 
 
 def cpu_ms(server: Server, work: Callable[[], object]) -> float:

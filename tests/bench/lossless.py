@@ -15,8 +15,9 @@ import subprocess
 import time
 from dataclasses import dataclass
 
-from replication import NODE_TIMEOUT_MS, is_even, wait
-from servers import Server, peer
+from harness import Server, wait_until
+from replication import NODE_TIMEOUT_MS, POLL_S, is_even
+from servers import peer
 
 # Keys with this tag are in the first shard.
 KEY = "{b}__rand_int__"
@@ -46,7 +47,7 @@ def start_cluster(contender: Contender, port: int, nodes: list[Server]) -> None:
         return links.count("up") == 3 and all(
             "cluster_state:ok" in state and ("lossless" not in state or "lossless_copies:2" in state) for state in states)
 
-    wait(all_are_ready)
+    wait_until("all nodes", all_are_ready, pause=POLL_S)
 
 
 def run_load(benchmark: str, port: int, sequence: list[str], clients: int, sequences: int) -> float:
@@ -70,7 +71,7 @@ def measure(contender: Contender, benchmark: str, options: argparse.Namespace) -
         for pipeline, writes in [(16, 800_000), (1, 60_000)]:
             batches = writes // options.scale // pipeline
             seconds = run_load(benchmark, primary.port, [str(pipeline), "SET", KEY, VALUE, *ending], 50, batches)
-            seconds += wait(lambda: is_even(primary, replica))
+            seconds += wait_until("the replica", lambda: is_even(primary, replica), pause=POLL_S)
             figures[f"SET, pipeline {pipeline}, 1000/s"] = batches * pipeline / seconds / 1000
         batches = 80_000 // options.scale
         seconds = run_load(benchmark, primary.port, ["16", "GET", KEY], 50, batches)
@@ -81,7 +82,7 @@ def measure(contender: Contender, benchmark: str, options: argparse.Namespace) -
             figures[f"{name} of one client, us"] = seconds / requests * 1e6
         killed = time.monotonic()
         primary.stop(signal.SIGKILL)
-        wait(lambda: replica.call("SET {b} value") == b"+OK")
+        wait_until("a write", lambda: replica.call("SET {b} value") == b"+OK", pause=POLL_S)
         figures["kill -9 to the next write, ms"] = (time.monotonic() - killed) * 1000
         return figures
     finally:

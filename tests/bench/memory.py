@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from servers import Server
+from harness import Server
 
 
 @dataclass(frozen=True)

@@ -22,8 +22,8 @@ import time
 from pathlib import Path
 
 import records
-from ageing import Client
-from servers import Server, free_ports, peers
+from harness import Connection, Server, free_ports
+from servers import peers
 
 # Keys of a batch, and measurements of memory in a replay.
 BATCH = 200
@@ -45,7 +45,7 @@ class Cache:
     def look(self, model: "Cache | None") -> None:
         """Measures the memory, and steers it toward that of the model."""
         resident, counts = 0, False
-        for line in Path(f"/proc/{self.server.process.pid}/smaps").read_text().splitlines():
+        for line in Path(f"/proc/{self.server.pid}/smaps").read_text().splitlines():
             if not line.split()[0].endswith(":"):
                 counts = "/" not in line or self.server.dir in line
             elif counts and line.startswith("Rss:"):
@@ -73,7 +73,7 @@ class Replay:
             for cache in caches:
                 stack.callback(cache.server.remove)
                 cache.server.start()
-            clients = [Client(cache.server) for cache in caches]
+            clients = [Connection(cache.server.connect()) for cache in caches]
             began, step = time.monotonic(), max(BATCH // self.copies, 1)
             for first in range(0, len(self.trace), step):
                 entries = [entry for key in self.trace[first : first + step] for entry in self.entries[key]]
@@ -82,11 +82,11 @@ class Replay:
                     client.socket.sendall(reads)
                     missed = {}
                     for key, value in entries:
-                        if client.replies.readline() == b"$-1\r\n":
+                        if client.input.readline() == b"$-1\r\n":
                             missed[key] = value
                         else:
-                            assert client.replies.read(len(value) + 2).startswith(value), key
-                    client.call(*((b"SET", key, value) for key, value in missed.items()))
+                            assert client.input.read(len(value) + 2).startswith(value), key
+                    client.pipeline(*((b"SET", key, value) for key, value in missed.items()))
                     cache.misses += len(missed)
                     cache.missed_bytes += sum(map(len, missed.values()))
                     if first * LOOKS >= len(cache.resident) * len(self.trace):

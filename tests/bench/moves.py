@@ -12,7 +12,7 @@ import random
 import signal
 import time
 
-from servers import Server
+from harness import Server, wait_until
 
 # The first node has all slots but the last, which the second has. Keys with these tags are in slots 3300 and 15495.
 MOVING, STAYING = "{b}", "{a}"
@@ -27,20 +27,12 @@ def ask(server, line):
     return [line for line in lines if line[:1] not in ("*", "$")]
 
 
-def wait_until(what, condition, seconds=600):
-    deadline = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            raise SystemExit(f"waited in vain for {what}")
-        time.sleep(0.005)
-
-
 def join(first, second):
     for server, slots in ((first, "0 16382"), (second, "16383 16383")):
         server.start()
         server.call(f"CLUSTER ADDSLOTSRANGE {slots}")
     first.call(f"CLUSTER MEET 127.0.0.1 {second.port}")
-    wait_until("the cluster", lambda: all(one.call("CLUSTER INFO") == b"cluster_state:ok" for one in (first, second)))
+    wait_until("the cluster", lambda: all(one.call("CLUSTER INFO") == b"cluster_state:ok" for one in (first, second)), 600, 0.005)
 
 
 def begin(source, target):
@@ -59,7 +51,7 @@ def finish(source, target):
         probe = f"EXISTS {MOVING}"
         return target.call(probe).startswith(b":") and source.call(probe).startswith(b"-MOVED")
 
-    wait_until("the move", has_moved)
+    wait_until("the move", has_moved, 600, 0.005)
 
 
 class Counter(multiprocessing.Process):

@@ -19,22 +19,15 @@ import subprocess
 import threading
 import time
 
-from servers import Server, load, redis_8_8
+from harness import Server, wait_until
+from servers import load, redis_8_8
 
 PARTS = ["sync", "stream", "failover", "restart"]
 NODE_TIMEOUT_MS = 2000
 # What a client that is served at once waits at most between two requests.
 PAUSE_S = 0.0005
-
-
-def wait(what, limit=120):
-    """Waits until `what()` holds; the seconds it took."""
-    began = time.monotonic()
-    while not what():
-        if time.monotonic() - began > limit:
-            raise SystemExit(f"gave up waiting for {what.__name__}")
-        time.sleep(0.002)
-    return time.monotonic() - began
+# The pause between two checks of a condition whose time is measured.
+POLL_S = 0.002
 
 
 def offset(server, field):
@@ -83,7 +76,7 @@ class Pair:
 
     def follow(self):
         self.replica.start()
-        return wait(lambda: is_even(self.primary, self.replica), 600)
+        return wait_until("the replica", lambda: is_even(self.primary, self.replica), 600, POLL_S)
 
     def remove(self):
         self.replica.remove()
@@ -108,7 +101,7 @@ def stream(name, binary, options):
         requests, began = 3_000_000 // options.scale, time.monotonic()
         load(pair.primary, ["-t", "set", "-d", "100"], 16, requests, 1_000_000)
         loaded = time.monotonic() - began
-        late = wait(lambda: is_even(pair.primary, pair.replica))
+        late = wait_until("the replica", lambda: is_even(pair.primary, pair.replica), pause=POLL_S)
         return {"writes per second that a replica has": requests / (loaded + late), "seconds it came behind": late}
     finally:
         pair.remove()
@@ -136,7 +129,7 @@ class Nodes:
                      self.state(node) == b"cluster_state:ok" for node in self.nodes)
             return len(replicas) == 3 and up and ok
 
-        wait(all_well)
+        wait_until("a healthy cluster", all_well, pause=POLL_S)
         # Replicas vote by what they last heard.
         time.sleep(1)
 
@@ -159,7 +152,7 @@ def failover(name, binary, options):
         owner = nodes.owner()
         others = [node for node in nodes.nodes if node is not owner]
         owner.stop(signal.SIGKILL)
-        took = wait(lambda: any(node.call("SET key value") == b"+OK" for node in others))
+        took = wait_until("a write", lambda: any(node.call("SET key value") == b"+OK" for node in others), pause=POLL_S)
         return {f"seconds beyond a node timeout of {NODE_TIMEOUT_MS / 1000:.0f}": took - NODE_TIMEOUT_MS / 1000}
     finally:
         nodes.remove()

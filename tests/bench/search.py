@@ -26,8 +26,8 @@ from pathlib import Path
 
 import numpy as np
 import tantivy
+from harness import Server, free_ports
 from search_definitions import measure_definitions
-from servers import Server, free_ports
 from vector_sets import BATCH, NEAREST, ROUNDS, VectorSet, show
 
 LINES, TEXT_QUERIES = 6, 200

@@ -15,7 +15,7 @@ import time
 from collections.abc import Iterator, Sequence
 
 import redis
-from servers import Server, free_ports
+from harness import Server, free_ports
 from throughput import Cluster
 
 REQUESTS, BATCH = 1000, 1000

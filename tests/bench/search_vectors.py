@@ -19,8 +19,9 @@ from pathlib import Path
 
 import numpy as np
 import redis
+from harness import Server, free_ports
 from search import Index, price, running
-from servers import Server, free_ports, redis_8_8
+from servers import redis_8_8
 from vector_sets import (
     DIMENSIONS,
     NEAREST,

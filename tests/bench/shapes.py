@@ -13,7 +13,7 @@ import statistics
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-from servers import Replies, Server
+from harness import Replies, Server
 
 RATIO_MAX = 1.1
 MEDIAN_MAX = 0.8

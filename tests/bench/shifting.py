@@ -21,8 +21,7 @@ import random
 import sys
 import time
 
-from ageing import Client
-from servers import Server
+from harness import Connection, Server, encode
 
 # Requests of a batch, and bytes.
 BATCH = 50
@@ -104,33 +103,30 @@ class Phase:
 def encoded(phase, number):
     """The requests that write a key, made once for all servers: their bytes, and how many they are."""
     requests = phase.requests(number)
-    return Client.encode(requests), len(requests)
+    return encode(*requests), len(requests)
 
 
-class Subject(Client):
+class Subject(Connection):
     """A server, and what was seen of it."""
 
     def __init__(self, server):
-        super().__init__(server)
+        super().__init__(server.connect())
         self.name = server.name
         self.lookups = self.hits = self.requests = 0
         self.errors = collections.Counter()
         # How many batches took how many tenths of a millisecond; the longest for each kind of value.
         self.waits, self.waited, self.longest = collections.Counter(), 0, collections.Counter()
 
-    def reply(self):
-        kind = self.replies.peek(1)[:1]
-        if kind == b"-":
-            self.errors[self.replies.readline().decode().strip()] += 1
+    def simple(self, line):
+        if line[:1] == b"-":
+            self.errors[line.decode().strip()] += 1
             return None
-        if kind == b"*":
-            return [self.reply() for _ in range(int(self.replies.readline()[1:]))]
-        return super().reply()
+        return super().simple(line)
 
     def timed(self, data, count, phase):
         began = time.monotonic()
         self.socket.sendall(data)
-        replies = [self.reply() for _ in range(count)]
+        replies = [self.receive() for _ in range(count)]
         wait = time.monotonic() - began
         self.requests += count
         self.waits[int(10_000 * wait)] += 1
@@ -140,7 +136,7 @@ class Subject(Client):
 
     def serve(self, wanted, lookups, phase):
         found = self.timed(lookups, len(wanted), phase)
-        missed = [key for key, reply in zip(wanted, found) if reply != b"1"]
+        missed = [key for key, reply in zip(wanted, found) if reply != 1]
         self.lookups += len(wanted)
         self.hits += len(wanted) - len(missed)
         if missed:
@@ -175,7 +171,7 @@ def drive(subjects, options):
             phase = phases[-2] if len(phases) > 1 and chance.random() < 0.2 else phases[-1]
             wanted[phase, phase.draw(chance)] = None
             size += phase.bytes
-        lookups = Client.encode([("TOUCH", phase.key(number)) for phase, number in wanted])
+        lookups = encode(*[("TOUCH", phase.key(number)) for phase, number in wanted])
         for subject in subjects:
             subject.serve(wanted, lookups, phases[-1])
         sent += len(wanted)

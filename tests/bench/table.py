@@ -26,7 +26,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import memory
-from servers import free_ports, peers
+from harness import free_ports
+from servers import peers
 from workloads import applications, bullmq, cache, costly, sender, setups, specification
 from workloads.measuring import WARM_UP, Bench
 from workloads.model import WORK, Case

@@ -25,10 +25,11 @@ import random
 import statistics
 import time
 
-from servers import Server, wire
+from harness import Server, connect, wait_until, wire
 
 KEYS, RATE, TICK_S = 2_000_000, 20_000, 0.001
 VALUE = b"x" * 100
+PATIENCE_S = 300
 
 
 class Writer:
@@ -40,11 +41,9 @@ class Writer:
         self.process.start()
 
     def run(self, port, keys, is_new):
-        server = Server.__new__(Server)
-        server.port = port
         each, form = int(RATE * TICK_S), wire(b"SET key:%012d " + VALUE, 1)
         chance, waits, next_key = random.Random(1), [], keys
-        with server.connect() as connection:
+        with connect(port, 600) as connection:
             replies = connection.makefile("rb", 1 << 16)
             due = time.monotonic()
             while not self.is_over.is_set():
@@ -67,22 +66,13 @@ class Writer:
         return times
 
 
-def until(what, limit=300):
-    """Waits until `what()` holds."""
-    deadline = time.monotonic() + limit
-    while not what():
-        if time.monotonic() > deadline:
-            raise SystemExit("a job did not end")
-        time.sleep(0.05)
-
-
 def quiet(_, __):
     time.sleep(5)
 
 
 def snapshot(server, _):
     assert server.call("BGSAVE").startswith(b"+Background")
-    until(lambda: server.info("persistence")["rdb_bgsave_in_progress"] == "0")
+    wait_until("the snapshot", lambda: server.info("persistence")["rdb_bgsave_in_progress"] == "0", PATIENCE_S)
 
 
 def replica(server, _):
@@ -90,14 +80,15 @@ def replica(server, _):
     try:
         other.start()
         assert other.call(f"REPLICAOF 127.0.0.1 {server.port}").startswith(b"+OK")
-        until(lambda: other.info("replication").get("master_link_status") == "up")
+        wait_until("the replica", lambda: other.info("replication").get("master_link_status") == "up", PATIENCE_S)
     finally:
         other.remove()
 
 
 def rewriting(server, _):
     assert server.call("BGREWRITEAOF").startswith(b"+Background")
-    until(lambda: {server.info("persistence")[f"aof_rewrite_{what}"] for what in ("in_progress", "scheduled")} == {"0"})
+    fields = ("aof_rewrite_in_progress", "aof_rewrite_scheduled")
+    wait_until("the rewrite", lambda: {server.info("persistence")[field] for field in fields} == {"0"}, PATIENCE_S)
 
 
 def growth(_, keys):
@@ -130,7 +121,7 @@ def measure(server, job, keys):
         # The one that is measured is the only one.
         assert server.call("CONFIG SET auto-aof-rewrite-percentage 0") == b"+OK"
         assert server.call("CONFIG SET appendonly yes") == b"+OK"
-        until(lambda: server.info("persistence")["aof_rewrite_in_progress"] == "0")
+        wait_until("the first rewrite", lambda: server.info("persistence")["aof_rewrite_in_progress"] == "0", PATIENCE_S)
     server.fill(b"SET key:%012d " + VALUE, keys)
     if job is deletion:
         server.fill(b"SADD large member:%012d", keys // 2)

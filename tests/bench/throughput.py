@@ -5,10 +5,14 @@ import statistics
 import subprocess
 import time
 
-from servers import SUBSCRIBERS, Server, load
+from harness import Server
+from servers import SUBSCRIBERS, Subscribers, load
 
 # Wanted beside the best of the other servers: requests per second at least, and processor time for each at most.
 RATE_MIN, CPU_MAX = 1.5, 0.6
+
+# The subscribers of each server, while a case publishes.
+AUDIENCES = {}
 
 
 def strings(server, options):
@@ -32,7 +36,7 @@ def ranked(server, options):
 
 
 def listeners(server, options):
-    server.subscribe("channel", SUBSCRIBERS)
+    AUDIENCES[server] = Subscribers(server.port, "channel", SUBSCRIBERS)
 
 
 PIPELINES = (1, 16, 64)
@@ -71,7 +75,7 @@ class Table:
 
     def measure(self, name, servers, arguments, pipeline, options):
         requests = requests_of(pipeline, options)
-        if servers[0].subscribers:
+        if AUDIENCES:
             # A message to ten is eleven times the work.
             requests //= 4
         if "--cluster" in arguments:
@@ -80,7 +84,7 @@ class Table:
         runs = [[] for _ in servers]
         for _ in range(options.rounds):
             for server, run in zip(servers, runs):
-                run.append(load(server, arguments, pipeline, requests, options.keys))
+                run.append(load(server, arguments, pipeline, requests, options.keys, AUDIENCES.get(server)))
         title = f"{name}, pipeline {pipeline}"
         medians = [[statistics.median(column) for column in zip(*run)] for run in runs]
         for server, (rate, cpu) in zip(servers, medians):
@@ -112,7 +116,8 @@ def throughput(servers, options, verdicts):
         for pipeline in PIPELINES:
             table.measure(name, servers, arguments, pipeline, options)
         for server in servers:
-            server.dismiss()
+            if server in AUDIENCES:
+                AUDIENCES.pop(server).end()
             server.call("CONFIG SET maxmemory 0")
             server.flush()
     table.end()
@@ -122,7 +127,7 @@ class Cluster:
     """Three nodes of a server, for clients that know each key's node."""
 
     def __init__(self, server, port, parent):
-        self.name, self.port, self.subscribers = server.name, port, None
+        self.name, self.port = server.name, port
         command = [*server.command, "--cluster-enabled", "yes"]
         self.nodes = [Server(server.name, command, port + number, parent) for number in range(3)]
 

@@ -12,8 +12,8 @@ import os
 import random
 from collections.abc import Callable
 
+from harness import Server, free_ports
 from json_documents import batches, data_bytes, send, show
-from servers import Server, free_ports
 
 ROUNDS = 3
 LONG_SAMPLES, LONG_SERIES, SHORT_SERIES = 10_000, 20, 10_000

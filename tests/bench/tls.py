@@ -18,7 +18,8 @@ import subprocess
 import tempfile
 import time
 
-from servers import Server, load, redis_8_8
+from harness import Server
+from servers import load, redis_8_8
 
 KEYS = 100_000
 KINDS = {"ECDSA P-256": "ec -pkeyopt ec_paramgen_curve:P-256", "RSA 2048": "rsa:2048"}

@@ -17,7 +17,8 @@ import time
 import hnswlib
 import numpy as np
 import redis
-from servers import Server, free_ports, redis_8_8
+from harness import Server, free_ports
+from servers import redis_8_8
 
 DIMENSIONS, QUERIES, NEAREST, BATCH, ROUNDS = 384, 1000, 10, 1000, 3
 RECALLS = (0.95, 0.99)

@@ -17,7 +17,7 @@ import jobs
 import lossless
 import replication
 import tails
-from servers import Server, free_ports
+from harness import Server, free_ports
 
 BENCH = Path(__file__).resolve().parent.parent
 OURS, REDIS, VALKEY = "EagleDB", "Redis", "Valkey"

@@ -24,7 +24,8 @@ from pathlib import Path
 
 import jobs
 import records
-from servers import Server, free_ports, redis_8_8
+from harness import Server, encode, free_ports
+from servers import redis_8_8
 
 from .model import WORK
 
@@ -175,11 +176,6 @@ def wordpress(chance: random.Random, items: int) -> Iterator[list[Command]]:
         post |= {"comment_status": "open", "post_name": word(chance), "guid": f"https://blog.example/?p={item}", "comment_count": step % 9}
         members = "".join(f's:{len(str(part))}:"{part}";' for pair in post.items() for part in pair)
         yield [["SET", f"wp:posts:{item}", f'O:8:"stdClass":{len(post)}:{{{members}}}']]
-
-
-def encode(command: Command) -> bytes:
-    words = [part if isinstance(part, bytes) else str(part).encode() for part in command]
-    return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(part), part) for part in words)
 
 
 def generated(steps: Steps) -> Callable[[int], Iterator[bytes]]:

@@ -162,7 +162,7 @@ class Bench:
             yield
             return
         output = self.profiles / f"{case.name}.perf"
-        ids = ",".join(str(server.process.pid) for server in self.servers[0].processes())
+        ids = ",".join(str(server.pid) for server in self.servers[0].processes())
         perf = subprocess.Popen(["perf", "record", "-q", "-e", "cpu-clock", "-g", "-o", output, "-p", ids])
         try:
             yield

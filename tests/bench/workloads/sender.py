@@ -9,6 +9,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from harness import array_header, bulk_string
+
 from .model import WORK, CannotRun, Command, Traffic
 
 KINDS = {b"key": b"K", b"same": b"=", b"data": b"D", b"client": b"C", b"cycle": b"Y", b"serial": b"S", b"now": b"N", b"cursor": b"U"}
@@ -33,11 +35,11 @@ def text(content: bytes) -> bytes:
 
 def encode(command: Command) -> bytes:
     """A command in the protocol, cut at the words that have placeholders."""
-    parts, fixed = [], [b"*%d\r\n" % len(command.words)]
+    parts, fixed = [], [array_header(len(command.words))]
     for word in command.words:
         pieces = PLACEHOLDER.split(word)
         if len(pieces) == 1:
-            fixed.append(b"$%d\r\n%s\r\n" % (len(word), word))
+            fixed.append(bulk_string(word))
             continue
         if fixed:
             parts.append(text(b"".join(fixed)))

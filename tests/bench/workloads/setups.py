@@ -1,12 +1,13 @@
 """The set-ups in which servers are measured. README.md describes them."""
 
+import functools
 import os
 import shutil
 import signal
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
-from servers import Server
+from harness import Server, wait_until
 from tls import make_certificate
 
 from . import sender
@@ -19,20 +20,13 @@ SETTINGS = ["--cluster-enabled", "yes", "--appendonly", "yes", "--maxmemory", "2
             "--repl-diskless-sync-delay", "0", "--auto-aof-rewrite-percentage", "0"]
 # The second pattern admits the keys of the other cases. Unlike `~*`, it must be matched.
 USER = "ACL SETUSER app on >secret ~app:* ~?* &* +@all -@dangerous"
-PATIENCE_SECONDS = 120
 
-
-def wait_until(what: str, holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not holds():
-        if time.monotonic() > deadline:
-            raise CannotRun(f"waited in vain for {what}")
-        time.sleep(0.005)
+wait_for = functools.partial(wait_until, pause=0.005, error=CannotRun)
 
 
 def children_cpu(server: Server) -> float:
     """Waits for the end of a snapshot, and returns the processor time of all child processes that have ended."""
-    wait_until("the end of a snapshot", lambda: server.info("persistence")["rdb_bgsave_in_progress"] == "0")
+    wait_for("the end of a snapshot", lambda: server.info("persistence")["rdb_bgsave_in_progress"] == "0")
     cpu = server.info("cpu")
     return float(cpu["used_cpu_sys_children"]) + float(cpu["used_cpu_user_children"])
 
@@ -93,13 +87,13 @@ class Shard(Single):
             if (reply := server.call(line)) != b"+OK":
                 raise CannotRun(f"{line}: {reply}")
         follow = f"CLUSTER REPLICATE {self.call('CLUSTER MYID').decode()}"
-        wait_until("the nodes to meet", lambda: self.replica.call(follow) == b"+OK")
-        wait_until("the replica", lambda: self.replica.info("replication").get("master_link_status") == "up")
-        wait_until("the cluster", lambda: self.call("CLUSTER INFO") == b"cluster_state:ok")
+        wait_for("the nodes to meet", lambda: self.replica.call(follow) == b"+OK")
+        wait_for("the replica", lambda: self.replica.info("replication").get("master_link_status") == "up")
+        wait_for("the cluster", lambda: self.call("CLUSTER INFO") == b"cluster_state:ok")
 
     def spent(self, forks: bool) -> tuple[float, float]:
         offset = int(self.info("replication")["master_repl_offset"])
-        wait_until("the replica to catch up", lambda: int(self.replica.info("replication")["slave_repl_offset"]) >= offset)
+        wait_for("the replica to catch up", lambda: int(self.replica.info("replication")["slave_repl_offset"]) >= offset)
         return super().spent(forks)[0], settled_cpu(self.replica)
 
     def remove(self) -> None:

@@ -9,8 +9,9 @@ from pathlib import Path
 from typing import Any
 
 from control_plane import NEW_CERTIFICATE, run, spawn
+from harness import Connection, ErrorReply
 from kubelet import Kubelet
-from writers import Access, Connection, Refusal, Writers, wait_for
+from writers import Access, Writers, wait_for
 
 PASSWORDS = {"first": "the-first-password", "second": "a \"second\" $password 'with' \\signs"}
 
@@ -52,7 +53,7 @@ class Release:
         wait_for("all pods to be ready", is_ready)
 
     def connect(self, name: str) -> Connection:
-        return Connection((self.kubelet.nodes()[name].address, 6379), self.access)
+        return self.access.connect((self.kubelet.nodes()[name].address, 6379))
 
     def setting(self, name: str) -> set[str]:
         return {self.connect(pod).call("CONFIG", "GET", name)[1] for pod in self.kubelet.nodes()}
@@ -118,7 +119,7 @@ def secrets(kubelet: Kubelet) -> Release:
         assert isinstance(connection.socket, ssl.SSLSocket) and "second-ca" in str(connection.socket.getpeercert())
         try:
             assert connection.call("AUTH", PASSWORDS["first"]) != "OK"
-        except Refusal as error:
+        except ErrorReply as error:
             assert "WRONGPASS" in str(error)
     with db.step("4 shards with TLS"):
         db.upgrade("shards=4")
@@ -199,7 +200,7 @@ def upgrade(kubelet: Kubelet) -> Release:
         last = before.pop("db-5")
         wait_for("the last pod to restart", lambda: kubelet.nodes().get("db-5", last) is not last)
         access = Access(db.access.seeds, PASSWORDS["second"])
-        wait_for("it to age", lambda: uptime(Connection((kubelet.nodes()["db-5"].address, 6379), access)) > 30)
+        wait_for("it to age", lambda: uptime(access.connect((kubelet.nodes()["db-5"].address, 6379))) > 30)
         assert before.items() <= kubelet.nodes().items() and not kubelet.nodes()["db-5"].is_ready
     with db.step("previousPasswordSecret completes that change"):
         db.upgrade("previousPasswordSecret=first")

@@ -4,7 +4,8 @@ import os
 import socket
 
 from control_plane import run
-from writers import Access, Connection, Refusal, Writers
+from harness import ErrorReply
+from writers import Access, Writers
 
 PORTS = range(7001, 7007)
 # Stands for the machine's address in its network.
@@ -27,8 +28,8 @@ def check() -> None:
 
     def shard() -> list[str]:
         """The primary and the replica of the first slot."""
-        nodes = Connection(access.seeds()[0], access).call("CLUSTER", "SLOTS")[0][2:]
-        return [f"node-{int(node[1]) - 7000}" for node in nodes]
+        nodes = access.connect(access.seeds()[0]).call("CLUSTER", "SLOTS")[0][2:]
+        return [f"node-{node[1] - 7000}" for node in nodes]
 
     compose(UP)
     assert all(is_open("127.0.0.1", port) and not is_open(OUTSIDE, port) for port in [*PORTS, *range(9101, 9107)])
@@ -58,8 +59,8 @@ def check() -> None:
         os.environ.update(ANNOUNCE_IP=OUTSIDE, REDISCLI_AUTH=access.password)
         compose(UP)
     try:
-        assert Connection(access.seeds()[0], Access(access.seeds)).call("PING") != "PONG"
-    except Refusal as error:
+        assert Access(access.seeds).connect(access.seeds()[0]).call("PING") != "PONG"
+    except ErrorReply as error:
         assert "NOAUTH" in str(error)
 
 

@@ -2,6 +2,7 @@
 
 import binascii
 import contextlib
+import functools
 import random
 import socket
 import ssl
@@ -11,12 +12,13 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
+from harness import Connection, ErrorReply, wait_until
+
 Address = tuple[str, int]
 KEYS = [f"list:{number}" for number in range(200)]
 
-
-class Refusal(Exception):
-    """An error reply."""
+# Threads wait too, and SystemExit would end them without a message.
+wait_for = functools.partial(wait_until, seconds=600, pause=0.5, despite=(OSError, ErrorReply), error=AssertionError)
 
 
 @dataclass
@@ -27,31 +29,13 @@ class Access:
     password: str = ""
     tls: ssl.SSLContext | None = None
 
-
-class Connection:
-    def __init__(self, address: Address, access: Access) -> None:
+    def connect(self, address: Address) -> Connection:
         plain = socket.create_connection(address, timeout=1)
         plain.settimeout(10)
-        self.socket = access.tls.wrap_socket(plain) if access.tls else plain
-        self.replies = self.socket.makefile("rb")
-        if access.password:
-            self.call("AUTH", "default", access.password)
-
-    def call(self, *words: str) -> Any:
-        self.socket.sendall((f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words)).encode())
-        return self.read()
-
-    def read(self) -> Any:
-        line = self.replies.readline().decode()
-        if not line.endswith("\r\n"):
-            raise ConnectionError("the connection was closed")
-        if line[0] == "-":
-            raise Refusal(line[1:-2])
-        if line[0] == "*":
-            return [self.read() for _ in range(int(line[1:]))]
-        if line[0] == "$":
-            return self.replies.read(int(line[1:]) + 2)[:-2].decode()
-        return line[1:-2]
+        connection = Connection(self.tls.wrap_socket(plain) if self.tls else plain)
+        if self.password:
+            connection.call("AUTH", "default", self.password)
+        return connection
 
 
 class Client:
@@ -65,25 +49,15 @@ class Client:
     def call(self, command: str, key: str, *words: str) -> Any:
         slot = binascii.crc_hqx(key.encode(), 0) % 16384
         try:
-            self.ranges = self.ranges or Connection(random.choice(self.access.seeds()), self.access).call("CLUSTER", "SLOTS")
-            address = next((node[0], int(node[1])) for first, last, node, *_ in self.ranges if int(first) <= slot <= int(last))
+            self.ranges = self.ranges or self.access.connect(random.choice(self.access.seeds())).call("CLUSTER", "SLOTS")
+            address = next((node[0], node[1]) for first, last, node, *_ in self.ranges if first <= slot <= last)
             if address not in self.connections:
-                self.connections[address] = Connection(address, self.access)
+                self.connections[address] = self.access.connect(address)
             return self.connections[address].call(command, key, *words)
-        except (OSError, Refusal, IndexError, StopIteration) as error:
+        except (OSError, ErrorReply, IndexError, StopIteration) as error:
             self.ranges = []
             self.connections.clear()
-            raise Refusal(repr(error)) from error
-
-
-def wait_for(what: str, condition: Callable[[], object], seconds: int = 600) -> None:
-    end = time.monotonic() + seconds
-    while True:
-        with contextlib.suppress(OSError, Refusal):
-            if condition():
-                return
-        assert time.monotonic() < end, f"waited in vain for {what}"
-        time.sleep(0.5)
+            raise ErrorReply(repr(error)) from error
 
 
 class Writers:
@@ -104,7 +78,7 @@ class Writers:
                     client.call("RPUSH", *write)
                     self.acknowledged.append(write)
                     break
-                except Refusal as error:
+                except ErrorReply as error:
                     cause = str(error)
                     time.sleep(0.1)
             self.slowest = max(self.slowest, (time.monotonic() - began, cause))

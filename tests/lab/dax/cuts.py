@@ -11,6 +11,7 @@ import threading
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "machine"))
+from harness import fields
 from machine import Machine
 
 KERNEL, WORK, CUTS = sys.argv[1], sys.argv[2], int(sys.argv[3])
@@ -58,7 +59,7 @@ def main():
     states = {}
     for cut in range(CUTS + 1):
         client = MACHINE.client()
-        pool = client.info("everything")
+        pool = fields(client.call("INFO", "everything"))
         medium = pool["pool_medium"]
         assert medium == "dax", f"the pool lies on {medium}"
         acknowledged = 0

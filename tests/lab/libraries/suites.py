@@ -19,8 +19,7 @@ import tempfile
 from collections.abc import Iterator
 from xml.etree import ElementTree
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent / "modules"))
-from harness import free_port, server, wait_until
+from harness import free_port, lab_server, wait_until
 
 HERE = pathlib.Path(__file__).resolve().parent
 INSTALLED = HERE.parent / ".libraries"
@@ -76,8 +75,8 @@ def cluster(command: list[str], place: str) -> Iterator[int]:
     """Two nodes, of which one has all slots. Yields the port of the other."""
     command = [*command, *PLACES[place], "--cluster-enabled", "yes", "--cluster-databases", "16", "--cluster-node-timeout", "60000"]
     bus = free_port()
-    with server([*command, "--cluster-port", str(free_port())]) as asked, server([*command, "--cluster-port", str(bus)]) as owner:
-        near, far = asked.start(), owner.start()
+    with lab_server([*command, "--cluster-port", str(free_port())]) as asked, lab_server([*command, "--cluster-port", str(bus)]) as owner:
+        near, far = asked.start_raw(), owner.start_raw()
         far.must("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
         near.must("CLUSTER", "MEET", "127.0.0.1", owner.port, bus)
         wait_until("the cluster", lambda: all(b"cluster_state:ok" in node.must("CLUSTER", "INFO") for node in (near, far)))
@@ -93,7 +92,7 @@ def is_excused(place: str, test: str) -> bool:
 
 
 def passes(library: str, command: list[str], places: list[str]) -> bool:
-    with server(command) as single:
+    with lab_server(command) as single:
         single.start()
         due = [test for test, failure in LIBRARIES[library](single.port).items() if not failure]
     print(f"{library}, single server: {len(due)} pass", flush=True)

@@ -1,62 +1,15 @@
-"""A virtual machine with a server in it, whose power can be cut, and its clients."""
+"""A virtual machine with a server in it, whose power can be cut."""
 
+import contextlib
 import os
 import signal
 import socket
 import subprocess
 import time
 
+from harness import Connection, ErrorReply, connect, free_port, wait_until
+
 BOOT_SECONDS_MAX = 120
-
-
-def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
-
-
-class Client:
-    def __init__(self, port):
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout=20)
-        self.input = self.socket.makefile("rb")
-
-    def send(self, *requests):
-        """Sends requests, each a list of words."""
-        out = []
-        for words in requests:
-            out.append(b"*%d\r\n" % len(words))
-            for word in words:
-                word = word if isinstance(word, bytes) else str(word).encode()
-                out.append(b"$%d\r\n%s\r\n" % (len(word), word))
-        self.socket.sendall(b"".join(out))
-
-    def reply(self):
-        """The next reply, `None` for null. Fails when the connection does."""
-        head = self.input.readline()
-        if not head.endswith(b"\r\n"):
-            raise ConnectionError
-        kind, text = head[:1], head[1:-2]
-        if kind == b"$":
-            size = int(text)
-            if size < 0:
-                return None
-            body = self.input.read(size + 2)
-            if len(body) < size + 2:
-                raise ConnectionError
-            return body[:-2].decode()
-        if kind == b"*":
-            return [self.reply() for _ in range(int(text))]
-        if kind == b"-":
-            raise AssertionError(head)
-        return text.decode()
-
-    def call(self, *words):
-        self.send(words)
-        return self.reply()
-
-    def info(self, section):
-        lines = self.call("INFO", section).splitlines()
-        return dict(line.split(":", 1) for line in lines if ":" in line)
 
 
 class Machine:
@@ -84,7 +37,7 @@ class Machine:
         self.process = None
 
     def client(self):
-        return Client(self.port)
+        return Connection(connect(self.port, 20))
 
     def boot(self):
         """Starts the machine; whether the server answers."""
@@ -96,25 +49,25 @@ class Machine:
             self.start("-incoming", f"exec:cat {self.saved}")
             self.process.stdin.write(b"go on\n")
             self.process.stdin.flush()
-        return self.wait_until(self.answers)
+        return self.reaches(self.answers)
 
     def start(self, *arguments):
         with open(self.console, "ab") as console:
             self.process = subprocess.Popen([*self.command, *arguments], stdin=subprocess.PIPE, stdout=console, stderr=console)
 
-    def wait_until(self, holds):
-        end = time.monotonic() + BOOT_SECONDS_MAX
-        while time.monotonic() < end and self.process.poll() is None:
-            if holds():
+    def reaches(self, state):
+        """Waits until `state()` holds. Cuts the power and returns false if the machine ends first, or takes too long."""
+        with contextlib.suppress(TimeoutError):
+            wait_until("the machine", lambda: self.process.poll() is not None or state(), BOOT_SECONDS_MAX, error=TimeoutError)
+            if self.process.poll() is None:
                 return True
-            time.sleep(0.05)
         self.cut()
         return False
 
     def answers(self):
         try:
             return self.client().call("PING") == "PONG"
-        except (OSError, ValueError, AssertionError):
+        except (OSError, ValueError, ErrorReply):
             return False
 
     def waits(self):
@@ -124,7 +77,7 @@ class Machine:
     def save(self):
         """Starts the machine, and keeps its state as it waits; whether it came as far."""
         self.start()
-        if not self.wait_until(self.waits):
+        if not self.reaches(self.waits):
             return False
         with socket.socket(socket.AF_UNIX) as monitor:
             monitor.connect(self.monitor)

@@ -18,11 +18,10 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-TESTS = Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(TESTS / "lab" / "modules"), str(TESTS / "bench")]
+sys.path.append(str(Path(__file__).resolve().parents[2] / "bench"))
 
 from cgroups import MemoryGroup
-from harness import Client, Word, server, wait_until
+from harness import RawConnection, Word, lab_server, wait_until
 
 MIB = 1 << 20
 CONSTANT_MIB = 128
@@ -85,12 +84,12 @@ def queries() -> Iterator[list[Word]]:
     yield ["TS.MRANGE", "-", "+", "FILTER", "group=1"]
 
 
-def info(client: Client, section: str) -> dict[str, str]:
+def info(client: RawConnection, section: str) -> dict[str, str]:
     return dict(line.split(":", 1) for line in client.must("INFO", section).decode().splitlines() if ":" in line)
 
 
 class Soak:
-    def __init__(self, client: Client, group: Path, options: argparse.Namespace) -> None:
+    def __init__(self, client: RawConnection, group: Path, options: argparse.Namespace) -> None:
         self.client = client
         self.group = group
         self.options = options
@@ -154,7 +153,7 @@ class Soak:
         while self.elapsed() < end:
             self.step()
 
-    def run_until(self, client: Client, section: str, field: str, value: str) -> None:
+    def run_until(self, client: RawConnection, section: str, field: str, value: str) -> None:
         end = self.elapsed() + PATIENCE_SECONDS
         while info(client, section)[field] != value:
             if self.elapsed() > end:
@@ -167,8 +166,8 @@ class Soak:
         self.run_for(10)
         self.client.must("FT.CREATE", index, *INDEXES[index].split())
         self.client.must("BGSAVE")
-        with server([self.options.binary]) as made:
-            replica = made.start()
+        with lab_server([self.options.binary]) as made:
+            replica = made.start_raw()
             replica.must("REPLICAOF", "127.0.0.1", port)
             for _ in range(100):
                 self.send(list(writes(4 * self.options.maxmemory)))
@@ -208,8 +207,8 @@ def main() -> None:
     cap = options.maxmemory * 3 // 2 + CONSTANT_MIB
     with MemoryGroup(cap) as group, tempfile.TemporaryDirectory(dir="/dev/shm") as shared:
         command = [options.binary, "--pool-path", f"{shared}/pool", "--maxmemory", f"{options.maxmemory}mb"]
-        with server(group.around([*command, "--maxmemory-policy", "allkeys-lru", *options.directives])) as primary:
-            soak = Soak(primary.start(), group.path, options)
+        with lab_server(group.around([*command, "--maxmemory-policy", "allkeys-lru", *options.directives])) as primary:
+            soak = Soak(primary.start_raw(), group.path, options)
             try:
                 for index, definition in INDEXES.items():
                     soak.client.must("FT.CREATE", index, *definition.split())

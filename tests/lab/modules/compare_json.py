@@ -14,12 +14,12 @@ import subprocess
 import sys
 from typing import Any
 
-from harness import Client, Server, server, wait_until
+from harness import RawConnection, Server, lab_server, wait_until
 from json_known import Case, explain, has_number_array
 from json_requests import READS, Generator
 
 
-def run(client: Client, document: str, request: list[str]) -> tuple[bytes, bytes]:
+def run(client: RawConnection, document: str, request: list[str]) -> tuple[bytes, bytes]:
     """The reply, and the state of the keys afterwards."""
     before = [["DEL", "k", "none"], ["JSON.SET", "k", "$", document], ["EXPIRE", "k", 1000]]
     # A faulty reply of a module may have more or fewer parts than it announces, so the replies are not parsed.
@@ -37,8 +37,8 @@ def signature(case: Case) -> tuple[Any, ...]:
     return case.request[0], path[:1] == "$", case.request[1], form, steps
 
 
-def connect(to: Server, protocol: int) -> Client:
-    client = Client(to.port)
+def connect(to: Server, protocol: int) -> RawConnection:
+    client = RawConnection(to.port)
     client.must("HELLO", protocol)
     client.must("SET", "text", "plain")
     return client
@@ -83,7 +83,7 @@ def compare_replies(eagledb: Server, reference: Server, generator: Generator, op
     return not unexplained
 
 
-def contents(client: Client) -> dict[bytes, bytes]:
+def contents(client: RawConnection) -> dict[bytes, bytes]:
     keys = client.call("KEYS", "*").split(b"\r\n")[2::2]
     texts = {key: client.must("JSON.GET", key) for key in keys}
     if b"ReJSON" not in client.call("MODULE", "LIST"):
@@ -92,7 +92,7 @@ def contents(client: Client) -> dict[bytes, bytes]:
     return {key: re.sub(rb"\d+\.\d{7,}", lambda found: b"%.12g" % float(found[0]), text) for key, text in texts.items()}
 
 
-def assert_equal(what: str, source: Client, copy: Client) -> None:
+def assert_equal(what: str, source: RawConnection, copy: RawConnection) -> None:
     due, found = contents(source), contents(copy)
     different = [key for key in due.keys() | found.keys() if due.get(key) != found.get(key)]
     if different or not due:
@@ -100,7 +100,7 @@ def assert_equal(what: str, source: Client, copy: Client) -> None:
     print(f"{what}: {len(due)} equal documents")
 
 
-def fill(client: Client, generator: Generator) -> None:
+def fill(client: RawConnection, generator: Generator) -> None:
     client.must("FLUSHALL")
     for number in range(200):
         client.must("JSON.SET", number, "$", generator.value(3) if number else generator.large())
@@ -109,7 +109,7 @@ def fill(client: Client, generator: Generator) -> None:
             client.call("JSON.SET", width, "$", "[0.1,1.5,-3.25,0.333333333]", "FPHA", width)
 
 
-def write(client: Client, generator: Generator) -> None:
+def write(client: RawConnection, generator: Generator) -> None:
     """Sends generated writes. A module gets none that shows a known difference."""
     is_eagledb = is_ours(client)
     for round_number in range(1500):
@@ -129,16 +129,16 @@ def write(client: Client, generator: Generator) -> None:
             client.call(name, key, *rest)
 
 
-def is_ours(client: Client) -> bool:
+def is_ours(client: RawConnection) -> bool:
     return b"eagledb" in client.must("INFO", "server").lower()
 
 
 def compare_copies(name: str, source: Server, target_command: list[str], generator: Generator) -> None:
     """Copies documents from `source` to fresh servers in every way."""
-    client = Client(source.port)
+    client = RawConnection(source.port)
     fill(client, generator)
-    with server(target_command) as target:
-        copy = target.start()
+    with lab_server(target_command) as target:
+        copy = target.start_raw()
         for key in contents(client):
             copy.must("RESTORE", key, 0, client.must("DUMP", key))
         assert_equal(f"{name}, DUMP", client, copy)
@@ -150,9 +150,9 @@ def compare_copies(name: str, source: Server, target_command: list[str], generat
         wait_until("the last write", lambda: copy.call("EXISTS", "last") == b":1\r\n")
         assert_equal(f"{name}, replicated writes", client, copy)
     client.must("SAVE")
-    with server(target_command) as target:
+    with lab_server(target_command) as target:
         shutil.copy(f"{source.dir}/dump.rdb", target.dir)
-        assert_equal(f"{name}, snapshot", client, target.start())
+        assert_equal(f"{name}, snapshot", client, target.start_raw())
     for preamble in ("yes", "no"):
         if preamble == "no" and not is_ours(client) and generator.is_redis:
             # RedisJSON cannot write a document as commands.
@@ -161,26 +161,26 @@ def compare_copies(name: str, source: Server, target_command: list[str], generat
         done = (b"aof_rewrite_in_progress:0", b"aof_rewrite_scheduled:0")
         wait_until("the rewrite", lambda done=done: all(line in client.must("INFO", "persistence") for line in done))
         client.must("JSON.SET", "last", "$", f'"{preamble}"')
-        with server([*target_command, "--appendonly", "yes"]) as target:
+        with lab_server([*target_command, "--appendonly", "yes"]) as target:
             shutil.copytree(f"{source.dir}/appendonlydir", f"{target.dir}/appendonlydir")
-            assert_equal(f"{name}, append-only files with preamble {preamble}", client, target.start())
+            assert_equal(f"{name}, append-only files with preamble {preamble}", client, target.start_raw())
         client.must("CONFIG", "SET", "appendonly", "no")
 
 
 def compare_moves(eagledb: list[str], reference: list[str], generator: Generator) -> None:
-    with server(reference) as old, server(eagledb) as new, server(reference) as third:
-        clients = [each.start() for each in (old, new, third)]
+    with lab_server(reference) as old, lab_server(eagledb) as new, lab_server(reference) as third:
+        clients = [each.start_raw() for each in (old, new, third)]
         fill(clients[0], generator)
         for source, target in ((old, new), (new, old)):
             ends = ["--from", f"127.0.0.1:{source.port}", "--to", f"127.0.0.1:{target.port}"]
             subprocess.run([eagledb[0], "move", *ends, "--yes"], check=True, stdout=subprocess.DEVNULL)
-            Client(target.port).must("JSON.SET", f"at {target.port}", "$", "[1]")
-            Client(target.port).must("WAIT", 1, 60_000)
-            assert_equal("eagledb move", Client(target.port), Client(source.port))
+            RawConnection(target.port).must("JSON.SET", f"at {target.port}", "$", "[1]")
+            RawConnection(target.port).must("WAIT", 1, 60_000)
+            assert_equal("eagledb move", RawConnection(target.port), RawConnection(source.port))
         backup = f"{new.dir}/backup"
         subprocess.run([eagledb[0], "backup", "--port", str(new.port), backup], check=True, stdout=subprocess.DEVNULL)
         subprocess.run([eagledb[0], "restore", "--port", str(third.port), backup], check=True, stdout=subprocess.DEVNULL)
-        assert_equal("eagledb backup and restore", Client(new.port), clients[2])
+        assert_equal("eagledb backup and restore", RawConnection(new.port), clients[2])
 
 
 def main() -> int:
@@ -195,11 +195,11 @@ def main() -> int:
     parser.add_argument("--record", metavar="FILE", help="write samples of equal replies, as in tests/cases/json")
     options = parser.parse_args()
     reference = [options.server, "--loadmodule", os.path.abspath(options.module), "--crash-log-enabled", "no"]
-    with server(reference) as theirs:
-        is_redis = b"ReJSON" in theirs.start().call("MODULE", "LIST")
+    with lab_server(reference) as theirs:
+        is_redis = b"ReJSON" in theirs.start_raw().call("MODULE", "LIST")
         eagledb = [os.path.abspath(options.eagledb), "--dialect", "redis-8.0" if is_redis else "valkey-9.1"]
         generator, is_equal = Generator(options.seed, is_redis), True
-        with server([*eagledb, "--repl-modules", "json"]) as ours:
+        with lab_server([*eagledb, "--repl-modules", "json"]) as ours:
             ours.start()
             if options.only != "copies":
                 is_equal = compare_replies(ours, theirs, generator, options)

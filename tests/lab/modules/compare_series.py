@@ -11,7 +11,7 @@ import re
 import shutil
 import sys
 
-from harness import Client, Server, server, wait_until
+from harness import RawConnection, Server, lab_server, wait_until
 from series_requests import AGGREGATORS, Generator, Request
 
 
@@ -21,12 +21,12 @@ def comparable(reply: bytes) -> bytes:
     return re.sub(rb"(?m)^,(.*)\r", lambda found: b",%r\r" % float(found[1]), reply)
 
 
-def replies(client: Client, requests: list[Request]) -> list[bytes]:
+def replies(client: RawConnection, requests: list[Request]) -> list[bytes]:
     client.send(*requests)
     return [client.receive() for _ in requests]
 
 
-def compare_replies(ours: Client, theirs: Client, options: argparse.Namespace) -> bool:
+def compare_replies(ours: RawConnection, theirs: RawConnection, options: argparse.Namespace) -> bool:
     generator, compared, differences, cases = Generator(options.seed), 0, 0, []
     for number in range(options.sessions):
         protocol, requests = 2 + number % 2, generator.session(number)
@@ -49,7 +49,7 @@ def compare_replies(ours: Client, theirs: Client, options: argparse.Namespace) -
     return differences == 0
 
 
-def create(client: Client, prefix: str) -> None:
+def create(client: RawConnection, prefix: str) -> None:
     for encoding in ("compressed", "uncompressed"):
         client.must("TS.CREATE", f"{prefix}{encoding}", "ENCODING", encoding, "RETENTION", 5000, "LABELS", "all", 1)
         client.must("TS.CREATE", f"{prefix}empty {encoding}", "ENCODING", encoding, "IGNORE", 1, 2.5, "LABELS", "all", 1)
@@ -60,7 +60,7 @@ def create(client: Client, prefix: str) -> None:
     extend(client, [f"{prefix}compressed", f"{prefix}uncompressed"], 1000)
 
 
-def extend(client: Client, keys: list[str], start: int) -> None:
+def extend(client: RawConnection, keys: list[str], start: int) -> None:
     generator = Generator(start)
     for key in keys:
         times = sorted(generator.sample(range(start, start + 9000), 1500))
@@ -68,7 +68,7 @@ def extend(client: Client, keys: list[str], start: int) -> None:
         client.must("TS.MADD", *(word for sample in samples for word in sample))
 
 
-def assert_equal(way: str, source: Client, target: Client) -> None:
+def assert_equal(way: str, source: RawConnection, target: RawConnection) -> None:
     due, found = (client.must("TS.MRANGE", "-", "+", "WITHLABELS", "FILTER", "all=1") for client in (source, target))
     if due != found or len(due) < 10_000:
         at = max(0, len(os.path.commonprefix([due, found])) - 100)
@@ -77,13 +77,13 @@ def assert_equal(way: str, source: Client, target: Client) -> None:
 
 
 def compare_copies(direction: str, source: Server, command: list[str]) -> None:
-    client = Client(source.port)
+    client = RawConnection(source.port)
     client.must("FLUSHALL")
     create(client, "")
     client.must("SAVE")
-    with server(command) as target:
+    with lab_server(command) as target:
         shutil.copy(f"{source.dir}/dump.rdb", target.dir)
-        assert_equal(f"a snapshot {direction}", client, other := target.start())
+        assert_equal(f"a snapshot {direction}", client, other := target.start_raw())
         other.must("RESTORE", "uncompressed", 0, client.must("DUMP", "uncompressed"), "REPLACE")
         assert_equal(f"a payload {direction}", client, other)
         for each in (client, other):
@@ -94,11 +94,11 @@ def compare_copies(direction: str, source: Server, command: list[str]) -> None:
     wait_until("the rewrite", lambda: all(line in client.must("INFO", "persistence") for line in idle))
     create(client, "later ")
     client.must("CONFIG", "SET", "appendonly", "no")
-    with server([*command, "--appendonly", "yes"]) as target:
+    with lab_server([*command, "--appendonly", "yes"]) as target:
         shutil.copytree(f"{source.dir}/appendonlydir", f"{target.dir}/appendonlydir")
-        assert_equal(f"an append-only file {direction}", client, target.start())
-    with server(command) as target:
-        other = target.start()
+        assert_equal(f"an append-only file {direction}", client, target.start_raw())
+    with lab_server(command) as target:
+        other = target.start_raw()
         other.must("REPLICAOF", "127.0.0.1", source.port)
         wait_until("the replica", lambda: b"master_link_status:up" in other.must("INFO", "replication"))
         create(client, "streamed ")
@@ -121,8 +121,8 @@ def main() -> int:
     options = parser.parse_args()
     reference = [options.server, "--loadmodule", os.path.abspath(options.module)]
     eagledb, is_equal = [os.path.abspath(options.eagledb), "--dialect", "redis-8.0"], True
-    with server(reference) as theirs, server([*eagledb, "--repl-modules", "timeseries"]) as ours:
-        clients = ours.start(), theirs.start()
+    with lab_server(reference) as theirs, lab_server([*eagledb, "--repl-modules", "timeseries"]) as ours:
+        clients = ours.start_raw(), theirs.start_raw()
         if options.only != "copies":
             is_equal = compare_replies(*clients, options)
         if options.only != "replies":

@@ -11,7 +11,7 @@ import os
 import shutil
 import sys
 
-from harness import Client, Server, bulk, server, wait_until
+from harness import RawConnection, Server, bulk, lab_server, wait_until
 from sketch_requests import Generator, Request
 
 KINDS = ["bloom", "cuckoo", "cms", "topk", "tdigest"]
@@ -37,7 +37,7 @@ def text(word: object) -> str:
 class Pair:
     """Sends each request to both servers, and counts the differences."""
 
-    def __init__(self, ours: Client, theirs: Client, show: int) -> None:
+    def __init__(self, ours: RawConnection, theirs: RawConnection, show: int) -> None:
         self.ours, self.theirs, self.show = ours, theirs, show
         self.differences: collections.Counter[str] = collections.Counter()
         self.session: list[tuple[list[str], str]] = []
@@ -81,7 +81,7 @@ class Pair:
         return True
 
 
-def compare_replies(ours: Client, theirs: Client, options: argparse.Namespace) -> bool:
+def compare_replies(ours: RawConnection, theirs: RawConnection, options: argparse.Namespace) -> bool:
     generator, pair, recorded = Generator(options.seed), Pair(ours, theirs, options.show), []
     for number in range(options.sessions):
         kind, protocol = KINDS[number % len(KINDS)], 2 + number // len(KINDS) % 2
@@ -96,13 +96,13 @@ def compare_replies(ours: Client, theirs: Client, options: argparse.Namespace) -
     return not pair.differences
 
 
-def fill(client: Client, suffix: str) -> None:
+def fill(client: RawConnection, suffix: str) -> None:
     for key, (writes, _) in VALUES.items():
         for name, *rest in writes:
             client.must(name, key + suffix, *rest)
 
 
-def assert_equal(way: str, source: Client, target: Client, keys: list[str], suffix: str = "") -> None:
+def assert_equal(way: str, source: RawConnection, target: RawConnection, keys: list[str], suffix: str = "") -> None:
     for key in keys:
         for name, *rest in VALUES[key][1]:
             due, found = (client.must(name, key + suffix, *rest) for client in (source, target))
@@ -111,7 +111,7 @@ def assert_equal(way: str, source: Client, target: Client, keys: list[str], suff
     print(f"{way}: equal")
 
 
-def copy_chunks(source: Client, target: Client, family: str, key: str) -> None:
+def copy_chunks(source: RawConnection, target: RawConnection, family: str, key: str) -> None:
     position = 0
     while True:
         _, number, data = source.must(f"{family}.SCANDUMP", key, position).split(b"\r\n", 2)
@@ -121,25 +121,25 @@ def copy_chunks(source: Client, target: Client, family: str, key: str) -> None:
 
 
 def compare_copies(direction: str, source: Server, command: list[str]) -> None:
-    client, keys = Client(source.port), list(VALUES)
+    client, keys = RawConnection(source.port), list(VALUES)
     client.must("FLUSHALL")
     fill(client, "")
     client.must("SAVE")
-    with server(command) as target:
+    with lab_server(command) as target:
         shutil.copy(f"{source.dir}/dump.rdb", target.dir)
-        assert_equal(f"a snapshot {direction}", client, target.start(), keys)
+        assert_equal(f"a snapshot {direction}", client, target.start_raw(), keys)
     client.must("CONFIG", "SET", "aof-use-rdb-preamble", "no", "appendonly", "yes")
     idle = [b"aof_rewrite_in_progress:0", b"aof_rewrite_scheduled:0"]
     wait_until("the rewrite", lambda: all(line in client.must("INFO", "persistence") for line in idle))
     fill(client, " later")
     client.must("CONFIG", "SET", "appendonly", "no")
-    with server([*command, "--appendonly", "yes"]) as target:
+    with lab_server([*command, "--appendonly", "yes"]) as target:
         shutil.copytree(f"{source.dir}/appendonlydir", f"{target.dir}/appendonlydir")
-        other = target.start()
+        other = target.start_raw()
         assert_equal(f"the base of an append-only file {direction}", client, other, keys)
         assert_equal(f"the writes of an append-only file {direction}", client, other, keys, " later")
-    with server(command) as target:
-        other, filters = target.start(), [key for key in keys if key.endswith(("bloom", "cuckoo"))]
+    with lab_server(command) as target:
+        other, filters = target.start_raw(), [key for key in keys if key.endswith(("bloom", "cuckoo"))]
         for key in filters:
             copy_chunks(client, other, "BF" if key.endswith("bloom") else "CF", key)
         assert_equal(f"chunks {direction}", client, other, filters)
@@ -165,8 +165,8 @@ def main() -> int:
     options = parser.parse_args()
     reference = [options.server, "--loadmodule", os.path.abspath(options.module)]
     eagledb, is_equal = [os.path.abspath(options.eagledb), "--dialect", "redis-8.0"], True
-    with server(reference) as theirs, server([*eagledb, "--repl-modules", "bf"]) as ours:
-        clients = ours.start(), theirs.start()
+    with lab_server(reference) as theirs, lab_server([*eagledb, "--repl-modules", "bf"]) as ours:
+        clients = ours.start_raw(), theirs.start_raw()
         if options.only != "copies":
             is_equal = compare_replies(*clients, options)
         if options.only != "replies":

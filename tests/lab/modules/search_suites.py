@@ -5,7 +5,7 @@ import pathlib
 import subprocess
 from collections.abc import Callable, Iterator
 
-from harness import free_port, server
+from harness import free_port, lab_server
 
 HERE = pathlib.Path(__file__).resolve().parent
 REDIS_OM, REDISVL = "redis_om==1.2.0", "redisvl==0.30.0"
@@ -31,7 +31,7 @@ def cluster(command: list[str], scope: str) -> Iterator[list[int]]:
     with contextlib.ExitStack() as stack:
         ports = []
         for _ in range(3):
-            node = stack.enter_context(server([*command, "--cluster-enabled", "yes", "--cluster-routing", "proxy"]))
+            node = stack.enter_context(lab_server([*command, "--cluster-enabled", "yes", "--cluster-routing", "proxy"]))
             node.command += ["--cluster-port", str(free_port()), "--cluster-proxy-scope", scope]
             node.start()
             ports.append(node.port)
@@ -55,7 +55,7 @@ def passes(part: str, command: list[str], python: pathlib.Path, redis_py: str, s
         # The tests of redis-py expect the default of Redis.
         command = [*command, "--search-on-timeout", "return"]
     # The cluster clients of RedisVL's tests scan node by node.
-    with server(command) as single, cluster(command, "node" if part == "redisvl" else "cluster") as ports:
+    with lab_server(command) as single, cluster(command, "node" if part == "redisvl" else "cluster") as ports:
         single.start()
         url, cluster_url = (f"redis://127.0.0.1:{port}" for port in (single.port, ports[0]))
         if part == "application":

@@ -13,7 +13,7 @@ import subprocess
 import sys
 
 import search_suites
-from harness import server
+from harness import lab_server
 
 HERE = pathlib.Path(__file__).resolve().parent
 INSTALLED = HERE.parent / ".modules"
@@ -72,7 +72,7 @@ def passes(name: str, command: list[str]) -> bool:
     if name in search_suites.PARTS:
         return search_suites.passes(name, command, install(), REDIS_PY, suite)
     of_redis_py, of_fakeredis = TYPES[name]
-    with server(command) as eagledb:
+    with lab_server(command) as eagledb:
         eagledb.start()
         urls = [f"--{option}=redis://127.0.0.1:{eagledb.port}" for option in ("redis-url", "redis-mod-url")]
         runs = [(REDIS_PY, of_redis_py, [*urls, f"--protocol={protocol}"]) for protocol in (2, 3)]

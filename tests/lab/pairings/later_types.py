@@ -10,10 +10,9 @@ usage: tests/.venv/bin/python tests/lab/pairings/later_types.py EAGLEDB_BINARY R
 import argparse
 import contextlib
 import random
-import socket
-import subprocess
-import tempfile
 import time
+
+from harness import Connection, Server, wait_until
 
 STEPS = 300
 INDEXES = [*range(12), 40, 41, 300, 1000, 4095, 4096, 2**32, 2**63, 2**64 - 3, 2**64 - 2]
@@ -25,46 +24,24 @@ IDS = [f"{n}-0" for n in range(1, 30)]
 REFERENCES = ["KEEPREF", "DELREF", "ACKED"]
 
 
-class Server:
-    """A server and one connection to it, which speaks RESP2."""
+class Caller(Connection):
+    """A connection that returns strings as bytes, and statuses, errors and nulls as their lines."""
 
-    def __init__(self, stack, binary, port, *options):
-        folder = stack.enter_context(tempfile.TemporaryDirectory())
-        words = [binary, "--port", str(port), "--bind", "127.0.0.1", "--dir", folder, "--save", ""]
-        words += ["--enable-debug-command", "yes", "--stream-node-max-entries", "4", *options]
-        process = stack.enter_context(subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
-        stack.callback(process.kill)
-        self.port, self.file = port, None
-        wait("the server", self.connect)
+    __call__ = Connection.call
 
-    def connect(self):
-        with contextlib.suppress(OSError):
-            self.file = socket.create_connection(("127.0.0.1", self.port)).makefile("rwb")
-        return self.file and self("PING") == b"+PONG"
+    def simple(self, line):
+        return line
 
-    def __call__(self, *words):
-        words = [word if isinstance(word, bytes) else str(word).encode() for word in words]
-        self.file.write(b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words))
-        self.file.flush()
-        return self.read()
-
-    def read(self):
-        line = self.file.readline()[:-2]
-        if line[:1] == b":":
-            return int(line[1:])
-        if line[:1] not in b"$*" or line[1:] == b"-1":
-            return line
-        if line[:1] == b"$":
-            return self.file.read(int(line[1:]) + 2)[:-2]
-        return [self.read() for _ in range(int(line[1:]))]
+    def string(self, content):
+        return content
 
 
-def wait(what, holds):
-    deadline = time.monotonic() + 60
-    while not holds():
-        if time.monotonic() > deadline:
-            raise SystemExit(f"gave up waiting for {what}")
-        time.sleep(0.01)
+def start(stack, binary, port, *options):
+    """Starts a server that ends with `stack`, and connects to it."""
+    command = [binary, "--enable-debug-command", "yes", "--stream-node-max-entries", "4", *options]
+    server = stack.enter_context(Server("later-types", command, port, keeps_log=True))
+    server.start(pause=0.01)
+    return Caller(server.connect())
 
 
 def array_command(rng):
@@ -179,11 +156,11 @@ def same_streams(seed, ours, follower):
         pending = [server("XPENDING", "s", group, "-", "+", 999) for group in "gh"]
         return server("XRANGE", "s", "-", "+"), progress, [[(p[0], p[3]) for p in each] for each in pending if isinstance(each, list)]
 
-    def offset(server: Server) -> bytes:
+    def offset(server: Caller) -> bytes:
         return server("INFO", "replication").split(b"master_repl_offset:")[1].split()[0]
 
     # WAIT does not count a follower that lacks the arrays of earlier rounds.
-    wait("the follower", lambda: offset(follower) == offset(ours))
+    wait_until("the follower", lambda: offset(follower) == offset(ours), 60, 0.01)
     assert state(ours) == state(follower), (seed, state(ours), state(follower))
 
 
@@ -198,11 +175,11 @@ def main():
     parser.add_argument("--port", type=int, default=7400, help="the first of three")
     given = parser.parse_args()
     with contextlib.ExitStack() as stack:
-        ours = Server(stack, given.eagledb, given.port, "--dialect", "redis-8.0", "--repl-diskless-sync-delay", "0")
-        theirs = Server(stack, given.redis, given.port + 1)
-        follower = given.follower and Server(stack, given.follower, given.port + 2, "--replicaof", "127.0.0.1", str(given.port))
+        ours = start(stack, given.eagledb, given.port, "--dialect", "redis-8.0", "--repl-diskless-sync-delay", "0")
+        theirs = start(stack, given.redis, given.port + 1)
+        follower = given.follower and start(stack, given.follower, given.port + 2, "--replicaof", "127.0.0.1", str(given.port))
         if follower:
-            wait("the follower", lambda: b"master_link_status:up" in follower("INFO", "replication"))
+            wait_until("the follower", lambda: b"master_link_status:up" in follower("INFO", "replication"), 60, 0.01)
         seed, deadline = given.seed, time.monotonic() + given.seconds
         while time.monotonic() < deadline:
             play(seed, ours, theirs)

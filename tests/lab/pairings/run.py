@@ -13,34 +13,23 @@ usage: tests/.venv/bin/python tests/lab/pairings/run.py [--tls] EAGLEDB_BINARY [
 """
 
 import argparse
+import functools
 import itertools
 import os
 import shutil
 import signal
 import subprocess
 import tempfile
-import time
 
 import redis
 from data import FAULTS, Load, contents, digest, has_brief_fields, tags_of
+from harness import Server, wait_until
 
 NODE_TIMEOUT_MS = 2000
 LIMIT_S = 60
 SLOTS_MOVED = 10
 
-
-def wait(what, holds):
-    """Waits until `holds()`, which may fail meanwhile."""
-    deadline = time.monotonic() + LIMIT_S
-    while True:
-        try:
-            if holds():
-                return
-        except FAULTS:
-            pass
-        if time.monotonic() > deadline:
-            raise SystemExit(f"gave up waiting for {what}")
-        time.sleep(0.05)
+wait = functools.partial(wait_until, seconds=LIMIT_S, despite=FAULTS)
 
 
 class Tls:
@@ -56,7 +45,7 @@ class Tls:
         for line in ("-keyout ca.key -out ca.crt -subj /CN=authority -addext keyUsage=keyCertSign",
                      f"-keyout node.key -out node.crt -subj /CN=node -CA ca.crt -CAkey ca.key {names}"):
             subprocess.run(f"{new} {line}".split(), cwd=folder, check=True, capture_output=True)
-        self.server = {"port": 0, "tls-cluster": "yes", "tls-replication": "yes", "tls-ca-cert-file": ca,
+        self.server = {"tls-cluster": "yes", "tls-replication": "yes", "tls-ca-cert-file": ca,
                        "tls-cert-file": cert, "tls-key-file": key}
         self.client = {"ssl": True, "ssl_ca_certs": ca, "ssl_certfile": cert, "ssl_keyfile": key, "ssl_check_hostname": True}
         self.cli = ["--tls", "--cacert", ca, "--cert", cert, "--key", key]
@@ -70,25 +59,24 @@ class Node:
     """A server of a cluster, in a folder of its own."""
 
     def __init__(self, kind, binary, port, parent, tls):
-        self.kind, self.binary, self.port, self.tls = kind, binary, port, tls
-        self.dir = os.path.join(parent, str(port))
-        os.mkdir(self.dir)
+        self.kind, self.port, self.tls = kind, port, tls
+        options = {"cluster-enabled": "yes", "cluster-node-timeout": NODE_TIMEOUT_MS, "enable-debug-command": "yes",
+                   "repl-diskless-sync-delay": 0}
+        if tls.server:
+            options |= {"tls-port": port, **tls.server}
+        words = itertools.chain.from_iterable((f"--{name}", str(value)) for name, value in options.items())
+        folder = os.path.join(parent, str(port))
+        os.mkdir(folder)
+        self.server = Server(kind, [binary, *words], 0 if tls.server else port, folder=folder, keeps_log=True)
         self.client = redis.Redis(port=port, decode_responses=True, socket_timeout=LIMIT_S, **tls.client)
         self.start()
 
     def start(self):
-        options = {"port": self.port, "dir": self.dir, "bind": "127.0.0.1", "save": "", "cluster-enabled": "yes",
-                   "cluster-node-timeout": NODE_TIMEOUT_MS, "enable-debug-command": "yes", "repl-diskless-sync-delay": 0}
-        if self.tls.server:
-            options |= {"tls-port": self.port, **self.tls.server}
-        words = itertools.chain.from_iterable((f"--{name}", str(value)) for name, value in options.items())
-        with open(os.path.join(self.dir, "log"), "ab") as log:
-            self.process = subprocess.Popen([self.binary, *words], stdout=log, stderr=log)
+        self.server.launch()
         wait(f"{self} to start", self.client.ping)
 
     def kill(self):
-        self.process.kill()
-        self.process.wait()
+        self.server.kill()
 
     def call(self, *words):
         return self.client.execute_command(*words)
@@ -170,9 +158,9 @@ class Cluster:
     def stand_still(self, node):
         """A failure is agreed, and undone."""
         subject, others = node.id(), [other for other in self.nodes if other is not node]
-        node.process.send_signal(signal.SIGSTOP)
+        node.server.process.send_signal(signal.SIGSTOP)
         self.agree(subject, lambda flags: "fail" in flags, others)
-        node.process.send_signal(signal.SIGCONT)
+        node.server.process.send_signal(signal.SIGCONT)
         self.agree(subject, lambda flags: not flags & {"fail", "fail?"})
 
     def hand_over_and_back(self):

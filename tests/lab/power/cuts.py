@@ -12,6 +12,7 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "machine"))
 from disk import Disk
+from harness import ErrorReply
 from load import Load
 from machine import Machine
 
@@ -35,7 +36,7 @@ def rewrite(is_over):
         while not is_over.wait(random.random()):
             try:
                 client.call("BGREWRITEAOF")
-            except AssertionError:
+            except ErrorReply:
                 pass  # One is under way.
     except (OSError, ValueError):
         pass

@@ -92,7 +92,7 @@ class Load:
                     requests += [["MULTI"], command, ["SET", f"{self.number}:at", number], ["EXEC"]]
                 client.send(*requests)
                 for _ in batch:
-                    replies = [client.reply() for _ in range(4)]
+                    replies = [client.receive() for _ in range(4)]
                     assert replies[0] == "OK" and len(replies[3]) == 2, replies
                     self.confirmed.append(time.monotonic())
         except (OSError, ValueError):

@@ -10,19 +10,24 @@ each writer must go on by itself, and the primary must have every acknowledged n
 
 import collections
 import contextlib
+import functools
 import os
 import subprocess
 import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
+
+from harness import wait_until
 
 HOSTS = ["10.77.0.1", "10.77.0.2", "10.77.0.3"]
 CLIENTS = "10.77.0.9"
 PASSWORD = "secret"
 SENTINEL_PORT = "26379"
+
+wait_for = functools.partial(wait_until, seconds=90, pause=0.1)
 
 
 def run(*command: str) -> str:
@@ -35,14 +40,6 @@ def inside(host: str) -> list[str]:
 
 def ip(host: str, line: str) -> None:
     run(*inside(host), "ip", *line.split())
-
-
-def wait_until(what: str, holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 90
-    while not holds():
-        if time.monotonic() > deadline:
-            raise SystemExit(f"timed out while waiting for {what}")
-        time.sleep(0.1)
 
 
 @contextlib.contextmanager
@@ -85,7 +82,7 @@ class Shard:
         role = "--cluster-witness" if host == HOSTS[2] else "--cluster-lossless"
         command = [self.server, "--bind", host, "--dir", f"{self.folder}/{host}", role, "yes", *self.options]
         self.processes[host] = subprocess.Popen([*inside(host), *command])
-        wait_until(f"{host} to start", lambda: self.call(host, "PING") == ["PONG"])
+        wait_for(f"{host} to start", lambda: self.call(host, "PING") == ["PONG"])
 
     def kill(self, host: str) -> None:
         self.processes[host].kill()
@@ -117,7 +114,7 @@ class Shard:
             # The data port refuses CLUSTER INFO until it has seen another CLUSTER command.
             return is_agreed and "cluster_lossless_copies:2" in self.call(primary, "CLUSTER MYID", "CLUSTER INFO")
 
-        wait_until("a primary with a replica", is_settled)
+        wait_for("a primary with a replica", is_settled)
         return self.named()
 
 
@@ -149,7 +146,7 @@ def wait_for_writes(writers: list[Writer]) -> None:
         def has_written(writer: Writer = writer, goal: int = goal) -> bool:
             return len(writer.acknowledged) >= goal
 
-        wait_until(f"writes of {writer.name}", has_written)
+        wait_for(f"writes of {writer.name}", has_written)
 
 
 @contextlib.contextmanager
@@ -207,7 +204,7 @@ def write_through_faults(shard: Shard, writers: list[Writer]) -> None:
             return shard.named() not in ("", old)
 
         with fault(shard, old):
-            wait_until("another primary", has_switched)
+            wait_for("another primary", has_switched)
             wait_for_writes(writers)
         primary = shard.wait_settled()
         for writer in writers:

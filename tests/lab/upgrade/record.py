@@ -15,11 +15,21 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
+from harness import (
+    LOG,
+    PATIENCE_SECONDS,
+    Connection,
+    ErrorReply,
+    Server,
+    connect,
+    is_free,
+    wait_until,
+)
 from samples import (
     EXPIRY,
     FUNCTION,
@@ -39,32 +49,11 @@ from samples import (
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 CASES = ROOT / "tests/cases/released"
-PATIENCE_S = 120
 # As in tests/src/port.rs.
 PORTS = range(12_500, 20_000)
 BUS_OFFSET = 10_000
 ROOT_AREA = 12_288
 TOTALS = ["DEBUG DIGEST", "DBSIZE", "SELECT 3", "DBSIZE", "SELECT 0", "FCALL twice 0 21"]
-
-
-class ErrorReply(Exception):
-    """An error reply of the server."""
-
-
-def wait_until(what: str, holds: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE_S
-    while not holds():
-        if time.monotonic() > deadline:
-            sys.exit(f"waited {PATIENCE_S} s in vain for {what}")
-        time.sleep(0.05)
-
-
-def is_free(port: int) -> bool:
-    try:
-        socket.create_server(("127.0.0.1", port)).close()
-    except OSError:
-        return False
-    return True
 
 
 @contextmanager
@@ -82,52 +71,35 @@ def claimed_port() -> Iterator[int]:
     sys.exit("no port is free")
 
 
-class Server:
-    """A process of the release, and a connection to it. The process ends with `stack` at the latest."""
+class Release:
+    """A server of the release, and a connection to it. The process ends with `stack` at the latest."""
 
     def __init__(self, stack: ExitStack, binary: Path, folder: Path) -> None:
         self.stack, self.binary, self.folder = stack, binary, folder
         self.port = stack.enter_context(claimed_port())
         folder.mkdir(parents=True)
+        self.server = stack.enter_context(Server(folder.name, [], self.port, folder=str(folder), keeps_log=True))
 
     def start(self, *options: str) -> None:
         self.options = options
-        log = self.folder / "server.log"
-        usual = f"--port {self.port} --bind 127.0.0.1 --save '' --enable-debug-command yes --repl-diskless-sync-delay 0"
-        with log.open("w") as output:
-            line = [str(self.binary), *options, *shlex.split(usual)]
-            self.process = subprocess.Popen(line, cwd=self.folder, stdout=output, stderr=output)
-        self.stack.enter_context(self.process)
-        self.stack.callback(self.process.kill)
-        wait_until("a start", lambda: "Ready to accept" in log.read_text() or self.process.poll() is not None)
-        if self.process.poll() is not None:
-            sys.exit(log.read_text())
-        self.stream = socket.create_connection(("127.0.0.1", self.port), PATIENCE_S).makefile("rwb")
+        self.server.command = [str(self.binary), *options, "--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0"]
+        (self.folder / LOG).unlink(missing_ok=True)
+        self.server.launch()
+        self.server.wait_ready(lambda: "Ready to accept" in self.server.log())
+        self.connection = Connection(connect(self.port))
+
+    def terminate(self) -> None:
+        self.server.running().terminate()
 
     def wait_end(self) -> None:
-        if self.process.wait(PATIENCE_S) != 0:
-            sys.exit((self.folder / "server.log").read_text())
+        if self.server.running().wait(PATIENCE_SECONDS) != 0:
+            sys.exit(self.server.log())
 
     def call(self, line: str, *more: str) -> Any:
-        words = [word.encode() for word in (*shlex.split(line), *more)]
-        self.stream.write(b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words))
-        self.stream.flush()
-        return self.reply(line)
-
-    def reply(self, request: str) -> Any:
-        line = self.stream.readline().decode().rstrip("\r\n")
-        kind, rest = line[:1], line[1:]
-        if line in ("$-1", "*-1"):
-            return None
-        if kind == "+":
-            return rest
-        if kind == ":":
-            return int(rest)
-        if kind == "$":
-            return self.stream.read(int(rest) + 2)[:-2].decode()
-        if kind == "*":
-            return [self.reply(request) for _ in range(int(rest))]
-        raise ErrorReply(rest or "the connection was closed", request[:100])
+        try:
+            return self.connection.call(*shlex.split(line), *more)
+        except ErrorReply as error:
+            raise ErrorReply(*error.args, line[:100]) from None
 
     def knows(self, lines: list[str]) -> bool:
         return all(self.call("COMMAND INFO", *{line.split()[0] for line in lines}))
@@ -143,7 +115,7 @@ class Server:
         return int(self.call("INFO pool").split(f"\n{name}:")[1].split()[0])
 
     def stop(self) -> None:
-        self.process.terminate()
+        self.terminate()
         self.wait_end()
 
     def facts(self, title: str, lines: list[str]) -> str:
@@ -152,7 +124,7 @@ class Server:
         return f"# {title}\n" + "".join(pairs)
 
 
-def write_samples(server: Server, prefix: str) -> tuple[list[str], list[str]]:
+def write_samples(server: Release, prefix: str) -> tuple[list[str], list[str]]:
     """Returns the reads and the changes of the samples that this release has."""
     reads, changes = [], []
     for form, size in SIZES.items():
@@ -168,7 +140,7 @@ def write_samples(server: Server, prefix: str) -> tuple[list[str], list[str]]:
     return reads, changes
 
 
-def outgrow_memory(server: Server) -> None:
+def outgrow_memory(server: Release) -> None:
     """Makes the pool keep the bitmaps of later slabs separately. Zeros take no room in the archive."""
     keys = [f"filler:{n}" for n in range(20)]
     server.call("CONFIG SET pool-memory 4mb")
@@ -179,7 +151,7 @@ def outgrow_memory(server: Server) -> None:
 
 
 @contextmanager
-def archiving(server: Server) -> Iterator[None]:
+def archiving(server: Release) -> Iterator[None]:
     """Lets a release that has `archive run` archive the present data as a snapshot, and the block's writes as a log."""
     if not server.has("archive-mode"):
         yield
@@ -202,7 +174,7 @@ def archiving(server: Server) -> Iterator[None]:
             archiver.terminate()
 
 
-def compress_without_dictionary(server: Server) -> None:
+def compress_without_dictionary(server: Release) -> None:
     """Writes too few strings for a dictionary. Only the mode `all` compresses one that is short enough for `embstr`."""
     server.call("CONFIG SET string-compression all")
     for line in [*texts(4), f"SET text:short {'ab' * 20}"]:
@@ -228,14 +200,14 @@ def formats(folder: Path) -> str:
 
 
 def pack(folder: Path) -> None:
-    options = "--sparse --hole-detection=raw --sort=name --owner=0 --group=0 --numeric-owner --exclude=server.log"
+    options = f"--sparse --hole-detection=raw --sort=name --owner=0 --group=0 --numeric-owner --exclude={LOG}"
     archive = CASES / f"{folder.name}.tar.xz"
     names = sorted(path.name for path in folder.iterdir())
     subprocess.run(["tar", "-cf", str(archive), "-I", "xz -e", *options.split(), *names], cwd=folder, check=True)
     print(f"{archive.relative_to(ROOT)}: {archive.stat().st_size} bytes")
 
 
-def record_server(server: Server, with_indexes: bool) -> None:
+def record_server(server: Release, with_indexes: bool) -> None:
     """Writes each sample twice: for the snapshots of the append-only files and the archive, and for the commands after them."""
     server.call("FUNCTION LOAD", FUNCTION)
     write_samples(server, "early")
@@ -273,7 +245,7 @@ def record_server(server: Server, with_indexes: bool) -> None:
     finish(server, facts, changes, totals)
 
 
-def finish(server: Server, facts: str, changes: list[str], totals: list[str]) -> None:
+def finish(server: Release, facts: str, changes: list[str], totals: list[str]) -> None:
     """Packs the server's files. Then makes the changes, and writes the facts."""
     server.stop()
     pack(server.folder)
@@ -284,7 +256,7 @@ def finish(server: Server, facts: str, changes: list[str], totals: list[str]) ->
     (CASES / f"{server.folder.name}.facts").write_text(facts)
 
 
-def record_cache(server: Server) -> None:
+def record_cache(server: Release) -> None:
     """A cache leaves only its pool, its access clocks and, with a monitoring port, its timeline."""
     metrics_port = server.stack.enter_context(claimed_port())
     server.start("--preset", "cache", "--maxmemory", "64mb", "--metrics-port", str(metrics_port))
@@ -301,13 +273,13 @@ def record_cache(server: Server) -> None:
 
 
 def record_cluster(stack: ExitStack, binary: Path, folder: Path, directives: str) -> None:
-    nodes = [Server(stack, binary, folder / f"node-{n}") for n in range(6)]
+    nodes = [Release(stack, binary, folder / f"node-{n}") for n in range(6)]
     seeds = " ".join(f"127.0.0.1:{node.port}" for node in nodes[:3])
     for node in nodes:
         (node.folder / "redis.conf").write_text(
             f"port {node.port}\n{directives}cluster-form 3 1 {seeds}\ncluster-bus-secret the-secret-of-the-bus\n"
         )
-        node.start("redis.conf")
+        node.start(str(node.folder / "redis.conf"))
     for node in nodes:
         node.wait_says("CLUSTER INFO", "cluster_state:ok", "cluster_known_nodes:6")
 
@@ -342,7 +314,7 @@ def record_cluster(stack: ExitStack, binary: Path, folder: Path, directives: str
     facts += first.facts("shared", ["ACL USERS", "ACL GETUSER shop", "CONFIG GET maxmemory-policy", "FCALL_RO twice 0 21"])
     facts += first.facts("searches", SEARCHES)
     for node in nodes:
-        node.process.terminate()
+        node.terminate()
     for node in nodes:
         node.wait_end()
     pack(folder)
@@ -359,18 +331,18 @@ def main() -> None:
     with ExitStack() as stack:
         # /tmp may be in memory, where a pool is never paged.
         work = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=ROOT / "target")))
-        plain = Server(stack, binary, work / f"server-{commit}")
+        plain = Release(stack, binary, work / f"server-{commit}")
         plain.start()
         record_server(plain, with_indexes=False)
         if plain.knows(INDEXES):
-            indexed = Server(stack, binary, work / f"server-{commit}-indexes")
+            indexed = Release(stack, binary, work / f"server-{commit}-indexes")
             indexed.start()
             record_server(indexed, with_indexes=True)
         if plain.has("cluster-form"):
             directives = "appendonly yes\ncluster-enabled yes\ncluster-lossless yes\ncluster-sharing yes\n"
             record_cluster(stack, binary, work / f"cluster-{commit}", directives)
         if plain.has("preset"):
-            record_cache(Server(stack, binary, work / f"cache-{commit}"))
+            record_cache(Release(stack, binary, work / f"cache-{commit}"))
             record_cluster(stack, binary, work / f"cluster-{commit}-durable", "preset durable\n")
 
 
