@@ -134,6 +134,8 @@ pub struct ClusterFile {
     pub shard_id: Option<NodeId>,
     /// The state of atomic slot migrations.
     pub moves: SavedMoves,
+    /// The names and values of the other variables, such as those of lossless failover. The state machine interprets them.
+    pub other_variables: Vec<(String, String)>,
 }
 
 /// Why a text is not a valid `nodes.conf`.
@@ -189,6 +191,7 @@ impl ClusterFile {
             last_vote_epoch: 0,
             shard_id: None,
             moves: SavedMoves::default(),
+            other_variables: Vec::new(),
         }
     }
 
@@ -200,6 +203,7 @@ impl ClusterFile {
             last_vote_epoch: 0,
             shard_id: None,
             moves: SavedMoves::default(),
+            other_variables: Vec::new(),
         };
         let mut lines = 0;
         for (number, line) in text
@@ -255,7 +259,7 @@ impl ClusterFile {
                     line.networks.push(address);
                     Ok(())
                 })?,
-                _ => {}
+                name => self.other_variables.push((name.into(), (*value).into())),
             }
         }
         Ok(())
@@ -365,7 +369,11 @@ impl fmt::Display for ClusterFile {
             line.networks.iter().map(item)
         });
         write_list(f, "networks", networks.collect())?;
-        writeln!(f, "{}", self.moves)
+        write!(f, "{}", self.moves)?;
+        for (name, value) in &self.other_variables {
+            write!(f, " {name} {value}")?;
+        }
+        writeln!(f)
     }
 }
 

@@ -79,13 +79,6 @@ impl From<io::Error> for OpenError {
 impl ConfigStore {
     /// Opens and locks the file, creating it if necessary. The content is `None` if the file is empty.
     pub fn open(path: &Path) -> Result<(Self, Option<ClusterFile>), OpenError> {
-        Self::open_with_text(path).map(|(store, content, _)| (store, content))
-    }
-
-    /// Also returns the text, for the variables that [`ClusterFile`] lacks.
-    pub(crate) fn open_with_text(
-        path: &Path,
-    ) -> Result<(Self, Option<ClusterFile>, String), OpenError> {
         let mut options = OpenOptions::new();
         let mut file = options.read(true).append(true).create(true).open(path)?;
         lock(&file, path)?;
@@ -120,7 +113,6 @@ impl ConfigStore {
                 spare: None,
             },
             content,
-            text,
         ))
     }
 

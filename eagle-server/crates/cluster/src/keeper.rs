@@ -18,8 +18,8 @@ impl Cluster {
         let _ = self.leftovers().keeper.set(keeper);
     }
 
-    /// Wakes the thread that saves and deletes the keys of lost slots. Call this after the server, and not the cluster bus, has protected keys
-    /// from deletion, so that they get saved.
+    /// Wakes the thread that saves and deletes the keys of lost slots. Call this after the server, and not the cluster bus, has protected
+    /// keys from deletion, so that they get saved.
     pub fn wake_cleaner(&self) {
         self.cleaner.clean(&SlotSet::new());
     }

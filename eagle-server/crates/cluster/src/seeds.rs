@@ -1,7 +1,8 @@
-//! The shell of [`forming`]: it starts the state machine, and resolves the seeds again and again.
+//! The shell of [`forming`](crate::state::forming): it starts the state machine, and resolves the seeds again and again.
 
 use crate::Cluster;
-use crate::state::forming::{self, Line, Lookup};
+use crate::state::ClusterState;
+use crate::state::forming::{Line, Lookup};
 use eagle_base::config::Config;
 use eagle_base::config::topic::forming::Seed;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
@@ -32,7 +33,7 @@ pub fn start(cluster: Option<&Arc<Cluster>>, settings: &Config) -> Result<(), St
         replicas: formation.replicas,
         zone: settings.process.availability_zone.clone(),
     };
-    cluster.act(|state, _| forming::begin(state, &line));
+    cluster.act(|state, _| state.begin_forming(&line));
     let bound = settings.network.bind.iter();
     let own_ip = own_ip(bound.map(|address| address.host.as_str()));
     tokio::spawn(watch(
@@ -68,11 +69,11 @@ async fn watch(cluster: Arc<Cluster>, seeds: Arc<[Seed]>, own_ip: IpAddr) {
             tracing::warn!("cluster-form: can't start a thread to resolve the seeds: {error}");
         }
         if let Ok(lookups) = lookups.await {
-            cluster.act(|state, _| forming::set_seeds(state, lookups));
+            cluster.act(|state, _| state.set_seeds(lookups));
         }
         let resolved = Instant::now();
         tokio::time::sleep(INTERVAL).await;
-        while !cluster.look(forming::needs_seeds) && resolved.elapsed() < IDLE_INTERVAL {
+        while !cluster.look(ClusterState::needs_seeds) && resolved.elapsed() < IDLE_INTERVAL {
             tokio::time::sleep(INTERVAL).await;
         }
     }

@@ -4,7 +4,7 @@ use super::address::{HostName, HumanName, IpText};
 use super::bus::details::{Details, address};
 use super::bus::shell;
 use super::config_store::ConfigStore;
-use super::state::{ClusterState, Config as StateConfig, PreferredEndpoint, Profile, forming};
+use super::state::{ClusterState, Config as StateConfig, PreferredEndpoint};
 use super::{Cluster, Ports, SLOT_COUNT, SlotCleaner, SlotSet, TopologySource, self_test};
 use eagle_base::clock::steady_ms;
 use eagle_base::config::{Config, EndpointType};
@@ -34,8 +34,8 @@ pub struct Running {
 /// Reads `nodes.conf` and opens the bus port. Call it inside the runtime that will run the bus.
 pub fn start(config: &Config, keyspace: &Arc<Keyspace>) -> Result<Running, String> {
     let path = Path::new(&config.process.dir).join(&config.cluster.cluster_config_file);
-    let (store, saved, text) = ConfigStore::open_with_text(&path)
-        .map_err(|error| format!("{}: {error}", path.display()))?;
+    let (store, saved) =
+        ConfigStore::open(&path).map_err(|error| format!("{}: {error}", path.display()))?;
     let port = bus_port(config)?;
     let backlog = i32::try_from(config.network.tcp_backlog).unwrap_or(i32::MAX);
     let listeners = socket::bind_all(&config.network.bind, port, backlog)
@@ -47,10 +47,12 @@ pub fn start(config: &Config, keyspace: &Arc<Keyspace>) -> Result<Running, Strin
         steady_ms(),
     );
     state.resume(store.heard_ms());
-    state
-        .load_lossless(&text)
-        .map_err(|what| format!("{}: corrupted cluster config file: {what}", path.display()))?;
-    forming::resume(&mut state, &text);
+    if let Some(saved) = &saved {
+        state
+            .load_lossless(saved)
+            .map_err(|what| format!("{}: corrupted cluster config file: {what}", path.display()))?;
+        state.load_promise(saved);
+    }
     let id = state.my_id();
     match saved {
         Some(_) => tracing::info!("Node configuration loaded, I'm {id}"),
@@ -129,20 +131,6 @@ pub const DIRECTIVES: &[&str] = &[
     "tls-port",
     "tls-cluster",
     "tls-replication",
-];
-
-/// Applies changed directives.
-pub fn apply_config(cluster: &Arc<Cluster>, config: &Config) -> Result<(), String> {
-    let wanted = state_config(config, cluster.links().port());
-    cluster
-        .link_bytes_max
-        .store(config.cluster.cluster_link_sendbuf_limit, Ordering::Relaxed);
-    cluster.act(|state, now_ms| state.set_config(wanted, now_ms));
-    Ok(())
-}
-
-/// The directives of [`apply_profile`].
-pub const PROFILE_DIRECTIVES: &[&str] = &[
     "availability-zone",
     "cluster-announce-client-ipv4",
     "cluster-announce-client-ipv6",
@@ -155,29 +143,13 @@ pub const PROFILE_DIRECTIVES: &[&str] = &[
     "cluster-ping-interval",
 ];
 
-/// Applies the directives that came after Redis 7.0. Call it at the start, and when they change.
-pub fn apply_profile(cluster: &Arc<Cluster>, settings: &Config) {
-    let added = &settings.heartbeats;
-    let profile = Profile {
-        human_name: HumanName::parse(added.cluster_announce_human_nodename.as_bytes())
-            .unwrap_or_default(),
-        details: Details {
-            ipv4: address::<Ipv4Addr>(&added.cluster_announce_client_ipv4),
-            ipv6: address::<Ipv6Addr>(&added.cluster_announce_client_ipv6),
-            ports: Ports {
-                plain: added.cluster_announce_client_port,
-                tls: added.cluster_announce_client_tls_port,
-            },
-            zone: settings.process.availability_zone.as_str().into(),
-            ..Details::default()
-        },
-        forget_ms: added.cluster_blacklist_ttl.saturating_mul(1000),
-        manual_timeout_ms: added.cluster_manual_failover_timeout,
-        ping_interval_ms: Some(added.cluster_ping_interval).filter(|ms| *ms != 0),
-        gossip_percent: added.cluster_message_gossip_perc as usize,
-        dialect: settings.dialect(),
-    };
-    cluster.act(|state, _| state.set_profile(profile));
+/// Applies changed directives.
+pub fn apply_config(cluster: &Arc<Cluster>, config: &Config) {
+    let wanted = state_config(config, cluster.links().port());
+    cluster
+        .link_bytes_max
+        .store(config.cluster.cluster_link_sendbuf_limit, Ordering::Relaxed);
+    cluster.act(|state, now_ms| state.set_config(wanted, now_ms));
 }
 
 fn bus_port(config: &Config) -> Result<u16, String> {
@@ -223,13 +195,13 @@ fn announced_ports(config: &Config) -> Ports {
 
 fn state_config(config: &Config, bus_port: u16) -> StateConfig {
     let cluster = &config.cluster;
+    let heartbeats = &config.heartbeats;
     let (port, pport) = announced_ports(config).to_bus(config.tls.tls_cluster);
     StateConfig {
         node_timeout_ms: cluster.cluster_node_timeout,
         require_full_coverage: cluster.cluster_require_full_coverage,
         allow_replica_migration: cluster.cluster_allow_replica_migration,
         migration_barrier: cluster.cluster_migration_barrier as usize,
-        can_replicate: true,
         replica_no_failover: cluster.cluster_replica_no_failover,
         replica_validity_factor: cluster.cluster_replica_validity_factor.into(),
         replica_ping_period_ms: u64::from(config.replication.repl_ping_replica_period) * 1000,
@@ -240,7 +212,23 @@ fn state_config(config: &Config, bus_port: u16) -> StateConfig {
         cport: announced(cluster.cluster_announce_bus_port, bus_port),
         host_name: HostName::parse(cluster.cluster_announce_hostname.as_bytes())
             .unwrap_or_default(),
-        human_name: Default::default(),
+        human_name: HumanName::parse(heartbeats.cluster_announce_human_nodename.as_bytes())
+            .unwrap_or_default(),
+        details: Details {
+            ipv4: address::<Ipv4Addr>(&heartbeats.cluster_announce_client_ipv4),
+            ipv6: address::<Ipv6Addr>(&heartbeats.cluster_announce_client_ipv6),
+            ports: Ports {
+                plain: heartbeats.cluster_announce_client_port,
+                tls: heartbeats.cluster_announce_client_tls_port,
+            },
+            zone: config.process.availability_zone.as_str().into(),
+            ..Details::default()
+        },
+        forget_ms: heartbeats.cluster_blacklist_ttl.saturating_mul(1000),
+        manual_timeout_ms: heartbeats.cluster_manual_failover_timeout,
+        ping_interval_ms: Some(heartbeats.cluster_ping_interval).filter(|ms| *ms != 0),
+        gossip_percent: heartbeats.cluster_message_gossip_perc as usize,
+        dialect: config.dialect(),
         tls_cluster: config.tls.tls_cluster,
         tls_replication: config.tls.tls_replication,
         networks: cluster.cluster_announce_networks.clone(),

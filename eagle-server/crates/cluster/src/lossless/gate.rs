@@ -299,7 +299,7 @@ impl Gate {
         }
     }
 
-    /// Sets the callback that describes this node's copy of the data for [`set_report`](crate::state::ClusterState::set_report). The callback runs
+    /// Sets the callback that describes this node's copy of the data for `ClusterState::set_report`. The callback runs
     /// while the cluster's lock is held.
     pub fn report_with(&self, reporter: Reporter) {
         let _ = self.reporter.set(reporter);

@@ -179,7 +179,7 @@ impl ClusterState {
         if self.me().primary == Some(key) {
             return Err(AdminError::Refused("Can't forget my master!"));
         }
-        self.blacklist_node(self.node(key).id, self.profile.forget_ms);
+        self.blacklist_node(self.node(key).id, self.config.forget_ms);
         self.remove_node(key);
         self.save(false);
         Ok(())
@@ -356,7 +356,7 @@ impl ClusterState {
             .ok_or_else(|| AdminError::DontKnowNode(text(id)))?;
         if self.node(key).is_replica() {
             Err(NOT_A_PRIMARY)
-        } else if key == self.myself && self.profile.dialect.refuses_move_to_itself {
+        } else if key == self.myself && self.config.dialect.refuses_move_to_itself {
             Err(AdminError::Refused("Target node is myself"))
         } else {
             Ok(key)

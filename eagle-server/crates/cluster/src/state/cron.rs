@@ -105,7 +105,7 @@ impl ClusterState {
             return self.suspect(key);
         }
         let pinged = node.ping_sent_ms != 0;
-        let interval_ms = self.profile.ping_interval_ms.unwrap_or(timeout_ms / 2);
+        let interval_ms = self.config.ping_interval_ms.unwrap_or(timeout_ms / 2);
         if let Some(link) = node.outbound {
             // No answer for half the timeout: perhaps only the connection is dead, so try a new one.
             let link_age_ms = since(self.links[&link].created_ms);

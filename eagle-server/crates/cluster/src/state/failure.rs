@@ -98,7 +98,7 @@ impl ClusterState {
 
     /// Broadcasts FAIL about this node, so that the other nodes need not wait for the node timeout.
     pub(super) fn declare_own_failure(&mut self) {
-        self.leaving_until_ms = self.now_ms + self.profile.manual_timeout_ms;
+        self.leaving_until_ms = self.now_ms + self.config.manual_timeout_ms;
         let id = self.me().id;
         self.broadcast(MessageFlags::default(), &Body::Fail(id));
     }

@@ -84,7 +84,7 @@ impl ClusterState {
     /// because a failure must spread fast.
     fn choose_gossip(&mut self, peer: Option<NodeKey>) -> Vec<GossipEntry> {
         let fresh = self.nodes.len().saturating_sub(2);
-        let wanted = (self.nodes.len() * self.profile.gossip_percent / 100)
+        let wanted = (self.nodes.len() * self.config.gossip_percent / 100)
             .max(3)
             .min(fresh);
         let speakable = |key: &NodeKey, node: &Node| {
@@ -166,8 +166,7 @@ impl ClusterState {
         if let Some(reporter) = sender.filter(may_report) {
             if !suspected {
                 self.withdraw_failure_report(key, reporter);
-            } else if self.profile.dialect.takes_reports_after_failure
-                || !self.node(key).is_failed()
+            } else if self.config.dialect.takes_reports_after_failure || !self.node(key).is_failed()
             {
                 self.log_new_report(key, reporter);
                 self.add_failure_report(key, reporter);
@@ -293,8 +292,8 @@ impl ClusterState {
         if key == sender || key == self.myself || self.me().primary == Some(key) {
             return;
         }
-        let ttl_ms = ttl_s.saturating_mul(1000).min(self.profile.forget_ms);
-        let forgotten_ms = self.now_ms.saturating_sub(self.profile.forget_ms - ttl_ms);
+        let ttl_ms = ttl_s.saturating_mul(1000).min(self.config.forget_ms);
+        let forgotten_ms = self.now_ms.saturating_sub(self.config.forget_ms - ttl_ms);
         if forgotten_ms < self.node(key).met_ms {
             return;
         }

@@ -3,10 +3,10 @@
 //! An outbound link exists as soon as the connection is requested, and queues frames until it is open. So a ping to a
 //! host that drops all packets still starts the node's timeout, although the connection never opens.
 
+use super::details::{SENDS_ONLY_OWN_EVENTS, TAKES_DETAILS};
 use super::effect::{Effect, LinkId};
 use super::node::{Node, NodeKey};
 use super::open::ClusterState;
-use super::profile::{SENDS_ONLY_OWN_EVENTS, TAKES_DETAILS};
 use super::rounds::Tally;
 use crate::NodeFlags;
 use crate::address::IpText;

@@ -82,7 +82,7 @@ impl ClusterState {
         }
         let link = self.node(primary).outbound;
         self.manual = Manual::Takes {
-            until_ms: now_ms + self.profile.manual_timeout_ms,
+            until_ms: now_ms + self.config.manual_timeout_ms,
             is_ready: way == Takeover::Forced,
             is_heir: false,
         };
@@ -149,10 +149,10 @@ impl ClusterState {
         self.manual = Manual::Yields {
             replica,
             foreign_offset,
-            until_ms: self.now_ms + self.profile.manual_timeout_ms,
+            until_ms: self.now_ms + self.config.manual_timeout_ms,
         };
         // The pause lasts longer than the replica tries.
-        let until_ms = self.now_ms + 2 * self.profile.manual_timeout_ms;
+        let until_ms = self.now_ms + 2 * self.config.manual_timeout_ms;
         self.effect(Effect::PauseWrites(Some(until_ms)));
     }
 

@@ -1,8 +1,8 @@
 //! What this node knows about one node.
 
+use super::details::Takes;
 use super::effect::LinkId;
 use super::lossless::Marks;
-use super::profile::Takes;
 use crate::address::{HostName, HumanName, IpText};
 use crate::bus::details::Details;
 use crate::endpoint::Announced;

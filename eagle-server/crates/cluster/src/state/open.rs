@@ -11,7 +11,6 @@ use super::lossless::{Lossless, LosslessEvent};
 use super::manual::Manual;
 use super::moves::{MoveEvent, Moves};
 use super::node::{Node, NodeKey};
-use super::profile::Profile;
 use super::rounds::Rounds;
 use super::slots::SlotTable;
 use super::succession::{Departure, Farewell};
@@ -19,8 +18,9 @@ use super::traffic::Counters;
 use crate::address::{HostName, HumanName, IpText};
 use crate::config_file::{ClusterFile, NodeLine, OpenSlot};
 use crate::endpoint::PreferredEndpoint;
-use crate::{NetworkAddress, NodeFlags, NodeId, Ports, SlotSet, Topology};
+use crate::{Details, NetworkAddress, NodeFlags, NodeId, Ports, SlotSet, Topology};
 use eagle_base::config::client_networks::ClientNetwork;
+use eagle_base::config::{Dialect, Differences};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use std::collections::BTreeMap;
@@ -38,8 +38,6 @@ pub struct Config {
     pub allow_replica_migration: bool,
     /// `cluster-migration-barrier`: how many working replicas a primary keeps when one moves to another primary.
     pub migration_barrier: usize,
-    /// Whether this node can replicate another one.
-    pub can_replicate: bool,
     /// `cluster-replica-no-failover`.
     pub replica_no_failover: bool,
     /// `cluster-replica-validity-factor`; 0 switches the check off.
@@ -66,6 +64,17 @@ pub struct Config {
     pub networks: Vec<ClientNetwork>,
     /// `cluster-preferred-endpoint-type`.
     pub preferred_endpoint: PreferredEndpoint,
+    /// `cluster-announce-client-*` and `availability-zone`.
+    pub details: Details,
+    /// `cluster-blacklist-ttl` in milliseconds.
+    pub forget_ms: u64,
+    /// `cluster-manual-failover-timeout`.
+    pub manual_timeout_ms: u64,
+    /// `cluster-ping-interval`; `None` for half the node timeout.
+    pub ping_interval_ms: Option<u64>,
+    /// `cluster-message-gossip-perc`.
+    pub gossip_percent: usize,
+    pub dialect: &'static Differences,
 }
 
 impl Default for Config {
@@ -75,7 +84,6 @@ impl Default for Config {
             require_full_coverage: true,
             allow_replica_migration: true,
             migration_barrier: 1,
-            can_replicate: true,
             replica_no_failover: false,
             replica_validity_factor: 10,
             replica_ping_period_ms: 10_000,
@@ -89,6 +97,12 @@ impl Default for Config {
             tls_replication: false,
             networks: Vec::new(),
             preferred_endpoint: PreferredEndpoint::Ip,
+            details: Details::default(),
+            forget_ms: 60_000,
+            manual_timeout_ms: 5000,
+            ping_interval_ms: None,
+            gossip_percent: 10,
+            dialect: Dialect::Redis70.differences(),
         }
     }
 }
@@ -108,7 +122,6 @@ pub struct ReplicationView {
 /// The cluster as this node sees it; see the head of the module.
 pub struct ClusterState {
     pub(super) config: Config,
-    pub(super) profile: Profile,
     pub(super) rng: StdRng,
     /// The time of the present call, in milliseconds of a clock that never jumps.
     pub(super) now_ms: u64,
@@ -175,7 +188,6 @@ impl ClusterState {
         let saved = saved.unwrap_or(&fresh);
         let mut state = Self {
             config,
-            profile: Profile::default(),
             rng,
             now_ms,
             myself: NodeKey(NonZeroU32::MIN),
@@ -322,7 +334,7 @@ impl ClusterState {
     }
 
     pub(super) fn apply_config(&mut self) {
-        let (config, profile) = (self.config.clone(), self.profile.clone());
+        let config = self.config.clone();
         let me = self.me_mut();
         if let Some(ip) = config.announce_ip {
             me.ip = ip;
@@ -332,10 +344,7 @@ impl ClusterState {
         let own = |network| NetworkAddress::own(network, ports);
         me.networks = config.networks.iter().map(own).collect();
         (me.host_name, me.human_name) = (config.host_name, config.human_name);
-        if !profile.human_name.as_str().is_empty() {
-            me.human_name = profile.human_name;
-        }
-        me.details = profile.details;
+        me.details = config.details;
         me.flags
             .set(NodeFlags::NOFAILOVER, config.replica_no_failover);
         me.extensions = true;

@@ -49,7 +49,7 @@ impl ClusterState {
         let kept = kept.filter(|replica| !replica.is_unreachable()).count();
         if is_me && kept > self.config.migration_barrier {
             let id = self.named(orphan);
-            let role = self.profile.dialect.primary_in_log;
+            let role = self.config.dialect.primary_in_log;
             self.log(
                 LogLevel::Warning,
                 format!("Migrating to orphaned {role} {id}"),

@@ -175,7 +175,7 @@ impl ClusterState {
     /// Valkey lists replicas by their IDs, so that all nodes give the same reply. Redis lists them as it has learnt of them.
     fn listed_replicas(&self, primary: NodeKey) -> Vec<NodeKey> {
         let mut replicas = self.node(primary).replicas.clone();
-        if self.profile.dialect.sorts_replicas {
+        if self.config.dialect.sorts_replicas {
             replicas.sort_by_key(|key| self.node(*key).id);
         }
         replicas
@@ -214,11 +214,12 @@ impl ClusterState {
             last_vote_epoch: self.last_vote_epoch,
             shard_id: self.me().shard_id,
             moves: self.moves.saved().clone(),
+            other_variables: (self.lossless_variables().into_iter())
+                .chain(self.promise_variable())
+                .map(|(name, value)| (name.to_owned(), value))
+                .collect(),
         };
-        // The file ends with the line of the variables.
-        let mut text = file.to_string();
-        text.insert_str(text.len() - 1, &self.lossless_variables());
-        self.with_promise(text)
+        file.to_string()
     }
 
     /// The slots that this node, or its primary, is moving key by key.
@@ -419,7 +420,7 @@ impl ClusterState {
         let mut primaries: Vec<NodeKey> = primaries.copied().collect();
         // A primary that was replaced while it was away has no slots. It is listed in the shard of its successor.
         let mut replaced: BTreeMap<NodeId, Vec<NodeKey>> = BTreeMap::new();
-        if self.profile.dialect.groups_by_shard_id {
+        if self.config.dialect.groups_by_shard_id {
             let serving = primaries.iter().filter(|key| self.node(**key).is_voter());
             replaced.extend(serving.map(|key| (self.shard_of(*key), Vec::new())));
             primaries.retain(|key| match replaced.get_mut(&self.shard_of(*key)) {

@@ -200,11 +200,7 @@ impl ClusterState {
         // On a primary: its import has failed after the claim, and may begin again. On a replica: the slots are moving, and
         // the replica goes wherever its primary goes.
         let were_copies = is_other_shard && self.copies_in_use().contains_all(taken_from_us);
-        // A node that cannot replicate must not count as a replica. Otherwise a spare replica would not move where it
-        // is needed.
-        let has_lost_all = self.config.can_replicate
-            && !taken_from_us.is_empty()
-            && self.node(my_primary).slot_count == 0;
+        let has_lost_all = !taken_from_us.is_empty() && self.node(my_primary).slot_count == 0;
         // The shard's other slots went to an elected replica, which did not get these because they were moving.
         let were_moving = self
             .moves()

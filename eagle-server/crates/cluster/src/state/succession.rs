@@ -113,7 +113,7 @@ impl ClusterState {
             "Forced failover primary request accepted.",
         );
         self.manual = Manual::Takes {
-            until_ms: self.now_ms + self.profile.manual_timeout_ms,
+            until_ms: self.now_ms + self.config.manual_timeout_ms,
             is_ready: true,
             is_heir: true,
         };
@@ -133,7 +133,7 @@ impl ClusterState {
         self.farewell = Some(Farewell {
             primary: sender,
             offset: header.offset,
-            until_ms: self.now_ms + self.profile.manual_timeout_ms,
+            until_ms: self.now_ms + self.config.manual_timeout_ms,
         });
         if self.config.replica_no_failover {
             let text = "Forced failover primary request accepted: this replica takes over unless another one can.";

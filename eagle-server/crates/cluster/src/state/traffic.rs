@@ -34,7 +34,7 @@ impl Traffic {
 impl ClusterState {
     /// `CONFIG RESETSTAT`. Only Valkey resets the counters of the bus.
     pub fn reset_counters(&mut self) {
-        if self.profile.dialect.resets_bus_counters {
+        if self.config.dialect.resets_bus_counters {
             self.counters = Counters::default();
         }
     }
@@ -42,7 +42,7 @@ impl ClusterState {
     /// Appends the lines that count bytes. Only Valkey has them.
     pub(super) fn write_bytes_info(&self, text: &mut String) {
         use MessageKind::{Module, Publish, PublishShard};
-        if !self.profile.dialect.counts_bus_bytes {
+        if !self.config.dialect.counts_bus_bytes {
             return;
         }
         let all = MessageKind::ALL.map(|(kind, _)| kind);

@@ -6,7 +6,7 @@
 use crate::world::{BUS_PORT, HostIndex, Weather, World, ip_of};
 use eagle_cluster::Entrance;
 use eagle_cluster::NodeId;
-use eagle_cluster::state::forming::{self, Line, Lookup};
+use eagle_cluster::state::forming::{Line, Lookup};
 use eagle_cluster::state::{ClusterState, Config, Takeover};
 use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet};
@@ -171,8 +171,7 @@ impl Run {
         for index in 0..self.world.hosts.len() {
             if self.world.rng.random_bool(0.2) {
                 let seeds = self.resolve(has_faults);
-                self.world
-                    .with(index, |state, _| forming::set_seeds(state, seeds));
+                self.world.with(index, |state, _| state.set_seeds(seeds));
             }
         }
         self.world.run_for(STEP_MS);

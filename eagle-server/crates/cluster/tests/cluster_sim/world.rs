@@ -256,9 +256,12 @@ impl World {
         self.report_progress(index);
         let host = &mut self.hosts[index];
         if let (Some(state), Some(guard)) = (&mut host.state, &mut host.guard) {
-            state
-                .load_lossless(&host.disk)
-                .expect("a node reads what it wrote");
+            if let Some(saved) = ClusterFile::parse(&host.disk).expect("a node reads what it wrote")
+            {
+                state
+                    .load_lossless(&saved)
+                    .expect("a node reads what it wrote");
+            }
             state
                 .configure_lossless(guard.settings)
                 .expect("a witness gets no data");
@@ -364,8 +367,10 @@ impl World {
         let mut state = ClusterState::new(host.config.clone(), saved.as_ref(), seed, now_ms);
         state.resume(host.heard_ms);
         if let Some(line) = &host.line {
-            forming::resume(&mut state, &host.disk);
-            forming::begin(&mut state, line);
+            if let Some(saved) = &saved {
+                state.load_promise(saved);
+            }
+            state.begin_forming(line);
         }
         self.checks.on_restart(host, index, &state);
         assert_eq!(state.my_id(), host.id, "a restart does not change the name");

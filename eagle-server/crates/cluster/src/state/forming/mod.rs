@@ -26,4 +26,4 @@ mod probes;
 mod progress;
 
 pub(super) use progress::Forming;
-pub use progress::{Line, Lookup, begin, needs_seeds, resume, set_seeds};
+pub use progress::{Line, Lookup};

@@ -6,6 +6,7 @@ use super::message::{ADMIT, ANSWER, MODULE, Promise, QUESTION, Stage};
 use super::probes::{Asker, Probe};
 use crate::address::IpText;
 use crate::bus::{Body, Header};
+use crate::config_file::ClusterFile;
 use crate::state::{ClusterState, LinkId, LogLevel};
 use crate::{NodeId, SLOT_COUNT};
 use std::collections::{BTreeMap, VecDeque};
@@ -79,40 +80,40 @@ pub(super) enum Report {
     Conflict(String),
 }
 
-/// Restores the promise from the text of `nodes.conf`. Call it before the first effects are taken, as they save the file.
-pub fn resume(state: &mut ClusterState, saved: &str) {
-    let variables = saved.lines().filter(|line| line.starts_with("vars "));
-    let words = variables.flat_map(str::split_ascii_whitespace);
-    let value = words.skip_while(|word| *word != PROMISE_VARIABLE).nth(1);
-    state.forming.promise = value.and_then(Promise::parse).map(|promise| (promise, 0));
-}
-
-/// Switches forming on. It begins with the next tick.
-pub fn begin(state: &mut ClusterState, line: &Line) {
-    state.forming.is_on = true;
-    state.forming.shape = (line.shards, line.replicas);
-    if !line.zone.is_empty() {
-        state.forming.zone = xxhash_rust::xxh3::xxh3_64(line.zone.as_bytes());
-    }
-    if state.config.announce_ip.is_none() {
-        // The address may have changed since the last run. The first ping tells the present one.
-        state.me_mut().ip = IpText::EMPTY;
-        state.pending.topology = true;
-    }
-}
-
-/// Passes the latest addresses of all seeds.
-pub fn set_seeds(state: &mut ClusterState, seeds: Vec<Lookup>) {
-    state.forming.seeds = seeds;
-}
-
-/// Whether the seeds should be resolved often, because this node is looking for other nodes.
-pub fn needs_seeds(state: &ClusterState) -> bool {
-    let mut keys = state.nodes.keys();
-    state.stage() == Stage::Empty || keys.any(|key| *key != state.myself && !state.is_linked(*key))
-}
-
 impl ClusterState {
+    /// Restores the promise from `nodes.conf`. Call it before the first effects are taken, as they save the file.
+    pub fn load_promise(&mut self, saved: &ClusterFile) {
+        let mut variables = saved.other_variables.iter();
+        let found = variables.find(|(name, _)| name == PROMISE_VARIABLE);
+        let promise = found.and_then(|(_, value)| Promise::parse(value));
+        self.forming.promise = promise.map(|promise| (promise, 0));
+    }
+
+    /// Switches forming on. It begins with the next tick.
+    pub fn begin_forming(&mut self, line: &Line) {
+        self.forming.is_on = true;
+        self.forming.shape = (line.shards, line.replicas);
+        if !line.zone.is_empty() {
+            self.forming.zone = xxhash_rust::xxh3::xxh3_64(line.zone.as_bytes());
+        }
+        if self.config.announce_ip.is_none() {
+            // The address may have changed since the last run. The first ping tells the present one.
+            self.me_mut().ip = IpText::EMPTY;
+            self.pending.topology = true;
+        }
+    }
+
+    /// Passes the latest addresses of all seeds.
+    pub fn set_seeds(&mut self, seeds: Vec<Lookup>) {
+        self.forming.seeds = seeds;
+    }
+
+    /// Whether the seeds should be resolved often, because this node is looking for other nodes.
+    pub fn needs_seeds(&self) -> bool {
+        let mut keys = self.nodes.keys();
+        self.stage() == Stage::Empty || keys.any(|key| *key != self.myself && !self.is_linked(*key))
+    }
+
     pub(in crate::state) fn tick_forming(&mut self) {
         if !self.forming.is_on {
             // A witness has no line, and would count the replaced nodes of a cluster that forms itself as voters.
@@ -212,12 +213,10 @@ impl ClusterState {
         }
     }
 
-    /// Adds the promise to the text of `nodes.conf`, whose last line has the variables.
-    pub(in crate::state) fn with_promise(&self, text: String) -> String {
-        match self.forming.promise {
-            Some((promise, _)) => format!("{} {PROMISE_VARIABLE} {promise}\n", text.trim_end()),
-            None => text,
-        }
+    /// The name and value of the variable for `nodes.conf`, if this node has made a promise.
+    pub(in crate::state) fn promise_variable(&self) -> Option<(&'static str, String)> {
+        let (promise, _) = self.forming.promise?;
+        Some((PROMISE_VARIABLE, promise.to_string()))
     }
 
     /// The lines of CLUSTER INFO; none without `cluster-form`.

@@ -4,20 +4,17 @@ use super::Marks;
 use super::keeper::Kept;
 use super::successor::Successor;
 use crate::NodeId;
+use crate::config_file::ClusterFile;
 use crate::lossless::Report;
 use crate::lossless::record::{NODES_MAX, Standing, ids_text, parse_ids};
 use crate::state::open::ClusterState;
 use eagle_base::position::{Cause, Position};
-use std::fmt::Write;
 
 impl ClusterState {
-    /// Reads the variables from the text of `nodes.conf`. Call it once, before anything else.
-    pub fn load_lossless(&mut self, text: &str) -> Result<(), &'static str> {
-        let lines = text.lines().map(str::split_ascii_whitespace);
-        let mut lines = lines.filter_map(|mut words| (words.next()? == "vars").then_some(words));
-        let words: Vec<&str> = lines.next_back().into_iter().flatten().collect();
-        for [name, value] in words.as_chunks().0 {
-            match *name {
+    /// Reads the variables of `saved`. Call it once, before anything else.
+    pub fn load_lossless(&mut self, saved: &ClusterFile) -> Result<(), &'static str> {
+        for (name, value) in &saved.other_variables {
+            match name.as_str() {
                 "standing" => {
                     self.lossless.member.standing =
                         Some(Standing::parse(value).ok_or("malformed standing")?)
@@ -44,7 +41,7 @@ impl ClusterState {
                     self.lossless.comparison.promoted_at = Some(offset.ok_or("malformed offset")?);
                 }
                 "cause" => {
-                    let is_lossless = *value == "lossless";
+                    let is_lossless = value == "lossless";
                     let cause = is_lossless.then_some(Cause::Lossless);
                     self.lossless.primary.promotion_cause = cause.or(Some(Cause::Loss));
                 }
@@ -94,65 +91,70 @@ impl ClusterState {
         Ok(())
     }
 
-    /// The variables for `nodes.conf` that are not empty, each after a space.
-    pub(in crate::state) fn lossless_variables(&self) -> String {
-        let mut text = String::new();
+    /// The names and values of the variables that are not empty.
+    pub(in crate::state) fn lossless_variables(&self) -> Vec<(&'static str, String)> {
+        let mut variables = Vec::new();
+        let mut put = |name, value: String| variables.push((name, value));
         // Also under another shard ID: a new replica may not know the ID of its primary's shard yet.
         if let Some(standing) = self.lossless.member.standing {
-            let _ = write!(text, " standing {standing}");
+            put("standing", standing.to_string());
         }
         let comparison = &self.lossless.comparison;
         let needs_pool = self.lossless.member.standing.is_some()
             || self.has_copies()
             || comparison.promoted_at.is_some();
         if let Some(pool) = self.lossless.member.pool.filter(|_| needs_pool) {
-            let _ = write!(text, " pool {pool:032x}");
+            put("pool", format!("{pool:032x}"));
         }
         if let Some(position) = &comparison.lost_at {
             // Write the position twice: in full, and as a bare offset, so that a stopped cluster can go back to release 0.4.0.
-            let _ = write!(text, " lost {} position {position}", position.end());
+            put("lost", position.end().to_string());
+            put("position", position.to_string());
             let answers = comparison.answers.iter();
             let unreadable = answers.filter_map(|(id, it)| it.is_unreadable().then_some(id));
             let unreadable = ids_text(unreadable.take(NODES_MAX), "+");
             if !unreadable.is_empty() {
-                let _ = write!(text, " unreadable {unreadable}");
+                put("unreadable", unreadable);
             }
         }
         if let Some(offset) = comparison.promoted_at {
-            let _ = write!(text, " promoted {offset}");
-            text += match self.lossless.primary.promotion_cause {
-                Some(Cause::Lossless) => " cause lossless",
-                Some(_) => " cause loss",
-                None => "",
-            };
+            put("promoted", offset.to_string());
+            match self.lossless.primary.promotion_cause {
+                Some(Cause::Lossless) => put("cause", "lossless".to_owned()),
+                Some(_) => put("cause", "loss".to_owned()),
+                None => {}
+            }
         }
-        text += &self.unmoved_text();
+        if let Some(slots) = self.unmoved_text() {
+            put("unmoved", slots);
+        }
         if let Some(shard) = comparison.data_shard {
-            let _ = write!(text, " unsynced {shard}");
+            put("unsynced", shard.to_string());
         }
         if !self.lossless.peer.forgotten.is_empty() {
             let ids = ids_text(self.lossless.peer.forgotten.iter().take(NODES_MAX), "+");
-            let _ = write!(text, " forgotten {ids}");
+            put("forgotten", ids);
         }
-        for (place, (shard, kept)) in self.lossless.keeper.kept.iter().enumerate() {
-            text += if place == 0 { " records " } else { "," };
-            text += &kept.text(shard);
+        let kept = self.lossless.keeper.kept.iter();
+        let records = Vec::from_iter(kept.map(|(shard, kept)| kept.text(shard)));
+        if !records.is_empty() {
+            put("records", records.join(","));
         }
         if let Some(successor) = &self.lossless.primary.successor {
-            let _ = write!(text, " successor {}", successor.id);
+            put("successor", successor.id.to_string());
         }
         let witnesses = self.witness_ids("+");
         if !witnesses.is_empty() {
-            let _ = write!(text, " witnesses {witnesses}");
+            put("witnesses", witnesses);
         }
         if self.lossless.member.is_on_in_shard {
-            text += " lossless 1";
+            put("lossless", "1".to_owned());
         }
         let willing = self.nodes.values().filter(|node| node.offers_to_vote);
         let seats = ids_text(willing.map(|node| &node.id).take(NODES_MAX), "+");
         if !seats.is_empty() && self.has_few_shards() {
-            let _ = write!(text, " seats {seats}");
+            put("seats", seats);
         }
-        text
+        variables
     }
 }

@@ -234,12 +234,10 @@ impl ClusterState {
         self.moves.to_hold.take()
     }
 
-    /// Returns the text of the field `unmoved` for `nodes.conf`, or an empty string if there are no such slots.
-    pub(in crate::state) fn unmoved_text(&self) -> String {
-        match self.moves.unmoved.is_empty() {
-            true => String::new(),
-            false => format!(" unmoved {}", ranges_text(&self.moves.unmoved, "+")),
-        }
+    /// The value of the variable `unmoved` in `nodes.conf`; `None` if there are no such slots.
+    pub(in crate::state) fn unmoved_text(&self) -> Option<String> {
+        let slots = &self.moves.unmoved;
+        (!slots.is_empty()).then(|| ranges_text(slots, "+"))
     }
 
     pub(in crate::state) fn load_unmoved(&mut self, text: &str) -> Result<(), &'static str> {

@@ -48,10 +48,13 @@ fn a_failure_takes_a_quorum_of_voters() {
 fn the_dialect_decides_whether_a_failed_node_gets_more_reports() {
     for (dialect, reports) in [(Dialect::Redis80, 1), (Dialect::Valkey91, 0)] {
         let mut bench = three_voters();
-        bench.state.set_profile(Profile {
-            dialect: dialect.differences(),
-            ..Profile::default()
-        });
+        bench.state.set_config(
+            Config {
+                dialect: dialect.differences(),
+                ..config()
+            },
+            bench.now_ms,
+        );
         bench.say(1, &Body::Fail(id(b'a')));
         bench.gossip(1, about(b'a', NodeFlags::PRIMARY | NodeFlags::FAIL));
         let counted = (bench.state).count_failure_reports(id(b'a').as_bytes(), bench.now_ms);

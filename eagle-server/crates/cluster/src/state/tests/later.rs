@@ -3,6 +3,7 @@
 use super::elections::{election, fail_primary, replica, replica_beside};
 use super::*;
 use crate::bus::details::Details;
+use crate::state::details::TAKES_DETAILS;
 use crate::{Entrance, Ports};
 
 fn with_copy(mut bench: Bench, offset: u64) -> Bench {
@@ -192,10 +193,13 @@ fn ping_with(extensions: Vec<Extension>) -> Body {
 fn details_go_only_to_nodes_that_know_them() {
     let told = |change: fn(&mut Header), theirs: Vec<Extension>| {
         let mut bench = three_voters();
-        bench.state.set_profile(Profile {
-            details: details(),
-            ..Profile::default()
-        });
+        bench.state.set_config(
+            Config {
+                details: details(),
+                ..config()
+            },
+            bench.now_ms,
+        );
         bench.peers[0].header.message_flags = MessageFlags::EXT_DATA;
         change(&mut bench.peers[0].header);
         bench.say(0, &ping_with(theirs.clone()));
@@ -218,9 +222,8 @@ fn details_go_only_to_nodes_that_know_them() {
         }
     );
     assert_eq!(told(valkey, Vec::from_iter(details().zone())), details());
-    let eagledb = |header: &mut Header| {
-        header.message_flags = header.message_flags.with(profile::TAKES_DETAILS)
-    };
+    let eagledb =
+        |header: &mut Header| header.message_flags = header.message_flags.with(TAKES_DETAILS);
     assert_eq!(told(eagledb, vec![]), details());
 }
 
@@ -248,13 +251,13 @@ fn a_client_gets_the_announced_address_of_its_ip_version() {
 
 #[test]
 fn the_times_of_forget_and_of_a_manual_failover_are_settings() {
-    let profile = || Profile {
+    let short = || Config {
         forget_ms: 5 * T,
         manual_timeout_ms: 700,
-        ..Profile::default()
+        ..config()
     };
     let mut bench = three_voters();
-    bench.state.set_profile(profile());
+    bench.state.set_config(short(), bench.now_ms);
     bench
         .state
         .forget(id(b'b').as_bytes(), bench.now_ms)
@@ -268,7 +271,7 @@ fn the_times_of_forget_and_of_a_manual_failover_are_settings() {
     let mut replica = header(b'r', 1, 0..100);
     (replica.flags, replica.primary) = (NodeFlags::REPLICA, Some(id(b'm')));
     let mut bench = Bench::new(&[replica]);
-    bench.state.set_profile(profile());
+    bench.state.set_config(short(), bench.now_ms);
     let pause = |effects: Vec<Effect>| {
         effects.into_iter().find_map(|effect| match effect {
             Effect::PauseWrites(until_ms) => Some(until_ms),

@@ -1,4 +1,4 @@
-//! The directives that came after Redis 7.0, and the [details](Details) that nodes announce for clients.
+//! The [details](Details) that nodes announce about themselves, and how a node is named in the log.
 //!
 //! Details go only to nodes that know their extensions. Other nodes log a warning for each heartbeat, and Redis 8 would take
 //! the IPv4 address for its internal secret. Details are not saved: each heartbeat repeats them.
@@ -6,12 +6,10 @@
 use super::effect::LogLevel;
 use super::node::{Node, NodeKey};
 use super::open::ClusterState;
-use crate::address::HumanName;
 use crate::bus::details::Details;
 use crate::bus::{Extension, Header, MessageFlags};
 use crate::outdated::WAY_OUT;
 use crate::{NodeFlags, NodeId};
-use eagle_base::config::{Dialect, Differences};
 
 /// In each message of EagleDB: the sender knows all extensions of details. Redis and Valkey use only the three lowest flags.
 pub(super) const TAKES_DETAILS: MessageFlags = MessageFlags(0x40);
@@ -21,37 +19,6 @@ pub(super) const SENDS_ONLY_OWN_EVENTS: MessageFlags = MessageFlags(0x20);
 
 /// A flag that Valkey sets in its headers since 8.0, the version that brought the addresses for clients.
 const VALKEY_8: NodeFlags = NodeFlags::from_bits(1 << 11);
-
-/// The directives that [`Config`](super::Config) has no field for.
-#[derive(Clone, Debug)]
-pub(crate) struct Profile {
-    /// `cluster-announce-human-nodename`.
-    pub human_name: HumanName,
-    pub details: Details,
-    /// `cluster-blacklist-ttl` in milliseconds.
-    pub forget_ms: u64,
-    /// `cluster-manual-failover-timeout`.
-    pub manual_timeout_ms: u64,
-    /// `cluster-ping-interval`; `None` for half the node timeout.
-    pub ping_interval_ms: Option<u64>,
-    /// `cluster-message-gossip-perc`.
-    pub gossip_percent: usize,
-    pub dialect: &'static Differences,
-}
-
-impl Default for Profile {
-    fn default() -> Profile {
-        Profile {
-            human_name: HumanName::default(),
-            details: Details::default(),
-            forget_ms: 60_000,
-            manual_timeout_ms: 5000,
-            ping_interval_ms: None,
-            gossip_percent: 10,
-            dialect: Dialect::Redis70.differences(),
-        }
-    }
-}
 
 /// The details that a node can be sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -64,12 +31,6 @@ pub(super) enum Takes {
 }
 
 impl ClusterState {
-    /// Applies changed directives.
-    pub(crate) fn set_profile(&mut self, profile: Profile) {
-        self.profile = profile;
-        self.apply_config();
-    }
-
     /// The `availability-zone` of a node, if it has announced one.
     pub fn zone_of(&self, id: &NodeId) -> Option<&str> {
         let zone = &*self.node(self.lookup(id)?).details.zone;
