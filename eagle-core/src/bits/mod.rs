@@ -5,3 +5,4 @@
 pub mod bitmap;
 pub mod field;
 pub mod hyperloglog;
+pub mod murmur;

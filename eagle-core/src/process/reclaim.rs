@@ -1,5 +1,6 @@
 //! The kernel's counters of file pages that it has taken out of memory, and that were read again.
 
+use super::cgroup::{Membership, counter};
 use std::fs::read_to_string;
 
 /// The counters at one time. Each is `None` if the kernel does not tell it.
@@ -42,20 +43,11 @@ impl Reclaim {
 
 /// The text of `memory.stat` of this process's control group, in either version of control groups.
 fn group_statistics() -> Option<String> {
-    let membership = read_to_string("/proc/self/cgroup").ok()?;
-    membership.lines().find_map(|line| {
-        let mount = match line.split_once(':')?.1.split_once(':')? {
-            ("memory", group) => format!("/memory{group}"),
-            ("", group) => group.to_owned(),
-            _ => return None,
-        };
-        read_to_string(format!("/sys/fs/cgroup{mount}/memory.stat")).ok()
-    })
-}
-
-fn counter(text: &str, name: &str) -> Option<u64> {
-    let mut lines = text.lines().filter_map(|line| line.split_once(' '));
-    lines.find(|(found, _)| *found == name)?.1.parse().ok()
+    let membership = Membership::own()?;
+    let mut folders = membership
+        .groups("memory")
+        .filter_map(|group| group.folders().next());
+    folders.find_map(|folder| read_to_string(folder.join("memory.stat")).ok())
 }
 
 #[cfg(test)]

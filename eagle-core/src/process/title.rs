@@ -11,8 +11,9 @@
 //! A title is written over them, as by `setproctitle` on BSD. If the last byte of the arguments is no longer zero, the
 //! kernel assumes that the title continues in the environment (`proc_pid_cmdline`, fs/proc/base.c).
 
+use procfs::FromRead;
+use procfs::process::Stat;
 use std::ffi::{OsStr, OsString, c_char};
-use std::fs;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -29,8 +30,8 @@ impl TitleArea {
     ///
     /// Afterwards [`std::env::args`] no longer returns the arguments.
     pub fn claim() -> io::Result<TitleArea> {
-        let stat = fs::read_to_string("/proc/self/stat")?;
-        let place = Place::read(&stat).ok_or_else(|| io::Error::other("no place for a title"))?;
+        let stat = Stat::from_file("/proc/self/stat").map_err(io::Error::other)?;
+        let place = Place::of(&stat).ok_or_else(|| io::Error::other("no place for a title"))?;
         if place.threads != 1 {
             return Err(io::Error::other(
                 "other threads may look at the environment",
@@ -107,26 +108,21 @@ fn write(area: &mut [u8], title: &[u8]) {
 /// Where the kernel has put the arguments and the environment.
 #[derive(Debug, PartialEq, Eq)]
 struct Place {
-    threads: u64,
+    threads: i64,
     start: usize,
     len: usize,
 }
 
 impl Place {
-    /// Reads `/proc/PID/stat` (proc_pid_stat(5)), whose fields are counted from one.
-    fn read(stat: &str) -> Option<Place> {
-        // The second field, in parentheses, can contain anything.
-        let (_, rest) = stat.rsplit_once(") ")?;
-        let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
-        let field = |number: usize| -> Option<usize> { fields.get(number - 3)?.parse().ok() };
-        let (start, arg_end) = (field(48)?, field(49)?);
-        let (env_start, env_end) = (field(50)?, field(51)?);
+    fn of(stat: &Stat) -> Option<Place> {
+        let (start, arg_end) = (stat.arg_start?, stat.arg_end?);
+        let (env_start, env_end) = (stat.env_start?, stat.env_end?);
         // If there were a gap between the two, it would belong to something else.
         let is_one = start < arg_end && arg_end == env_start && env_start < env_end;
         (start > 0 && is_one).then_some(Place {
-            threads: field(20)? as u64,
-            start,
-            len: env_end - start,
+            threads: stat.num_threads,
+            start: start as usize,
+            len: (env_end - start) as usize,
         })
     }
 }
@@ -136,12 +132,12 @@ mod tests {
     use super::*;
 
     /// A line with these values in field 20 and from field 48 on.
-    fn stat(threads: usize, area: [usize; 4]) -> String {
+    fn stat(threads: usize, area: [usize; 4]) -> Stat {
         let mut fields = vec![1; 49];
         fields[20 - 4] = threads;
         fields[48 - 4..52 - 4].copy_from_slice(&area);
         let fields: Vec<String> = fields.iter().map(usize::to_string).collect();
-        format!("7 (a) b) S {}\n", fields.join(" "))
+        Stat::from_read(format!("7 (a) b) S {}\n", fields.join(" ")).as_bytes()).unwrap()
     }
 
     #[test]
@@ -154,7 +150,7 @@ mod tests {
             })
         };
         assert_eq!(
-            Place::read(&stat(3, [100, 150, 150, 400])),
+            Place::of(&stat(3, [100, 150, 150, 400])),
             place(3, 100, 300)
         );
         for none in [
@@ -164,10 +160,8 @@ mod tests {
             [100, 150, 150, 150],
             [100, 90, 90, 400],
         ] {
-            assert_eq!(Place::read(&stat(1, none)), None, "{none:?}");
+            assert_eq!(Place::of(&stat(1, none)), None, "{none:?}");
         }
-        assert_eq!(Place::read("7 (a) S 1 2"), None);
-        assert_eq!(Place::read(""), None);
     }
 
     #[test]

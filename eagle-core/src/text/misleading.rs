@@ -1,6 +1,7 @@
 //! Characters that cannot be seen, or that look like ASCII's space, quotes and hyphen. They get into files that were
 //! copied from a web page or written in a word processor, and make a line wrong that looks right.
 
+use encoding_rs::WINDOWS_1252;
 use std::fmt;
 
 /// Such a character, and where it stands in its line. `Display` says both, and what to type instead.
@@ -28,11 +29,12 @@ enum Look {
 impl Misleading {
     /// The first one in `line`. Bytes that are not UTF-8 are read as Windows-1252.
     pub fn first_in(line: &[u8]) -> Option<Misleading> {
-        let characters = line.utf8_chunks().flat_map(|chunk| {
-            let others = chunk.invalid().iter().copied().map(from_windows_1252);
-            chunk.valid().chars().chain(others)
-        });
-        (1..).zip(characters).find_map(|(column, character)| {
+        let mut text = String::new();
+        for chunk in line.utf8_chunks() {
+            text += chunk.valid();
+            text += &WINDOWS_1252.decode_without_bom_handling(chunk.invalid()).0;
+        }
+        (1..).zip(text.chars()).find_map(|(column, character)| {
             Look::of(character).map(|look| Misleading {
                 column,
                 character,
@@ -79,22 +81,6 @@ impl Look {
             '\u{2010}'..='\u{2015}' | '\u{2212}' => Look::Dash,
             _ => return None,
         })
-    }
-}
-
-/// Exact for the characters that are looked for here.
-fn from_windows_1252(byte: u8) -> char {
-    match byte {
-        0x82 => '\u{201a}',
-        0x84 => '\u{201e}',
-        0x91 => '\u{2018}',
-        0x92 => '\u{2019}',
-        0x93 => '\u{201c}',
-        0x94 => '\u{201d}',
-        0x96 => '\u{2013}',
-        0x97 => '\u{2014}',
-        0x80..=0x9f => char::REPLACEMENT_CHARACTER,
-        _ => char::from(byte),
     }
 }
 

@@ -1,29 +1,28 @@
 //! Converting text files as editors save them to plain text: lines that end with a line feed, in an encoding that
 //! includes ASCII.
 
+use encoding_rs::{Encoding, UTF_8};
 use std::borrow::Cow;
 
-/// The byte order mark, with which some Windows programs start UTF-8 text.
-const MARK: &[u8] = b"\xef\xbb\xbf";
-
-/// The text without a byte order mark at its start.
+/// The text without the byte order mark with which some Windows programs start UTF-8 text.
 pub fn unmarked(text: &[u8]) -> &[u8] {
-    text.strip_prefix(MARK).unwrap_or(text)
+    match Encoding::for_bom(text) {
+        Some((encoding, mark_bytes)) if encoding == UTF_8 => &text[mark_bytes..],
+        _ => text,
+    }
 }
 
 /// Converts the text to UTF-8 without a byte order mark, and with a line feed at each line end: old Macintosh programs
-/// write only a carriage return. `None` if it starts like UTF-16 but is not valid.
+/// write only a carriage return. `None` if it starts like UTF-16 but is not valid. Other bytes stay as they are, since a password may
+/// be binary.
 pub fn plain(text: &[u8]) -> Option<Cow<'_, [u8]>> {
-    let units = |from_bytes: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = text[2..].as_chunks::<2>();
-        let units = pairs.iter().map(|pair| from_bytes(*pair));
-        let decoded: Result<String, _> = char::decode_utf16(units).collect();
-        decoded.ok().filter(|_| rest.is_empty())
-    };
-    let text = match text {
-        [0xff, 0xfe, ..] => Cow::Owned(units(u16::from_le_bytes)?.into_bytes()),
-        [0xfe, 0xff, ..] => Cow::Owned(units(u16::from_be_bytes)?.into_bytes()),
-        text => Cow::Borrowed(unmarked(text)),
+    let text = match Encoding::for_bom(text) {
+        Some((encoding, mark_bytes)) if encoding != UTF_8 => {
+            let decoded =
+                encoding.decode_without_bom_handling_and_without_replacement(&text[mark_bytes..]);
+            Cow::Owned(decoded?.into_owned().into_bytes())
+        }
+        _ => Cow::Borrowed(unmarked(text)),
     };
     let ends_alone = |text: &[u8], at: usize| text[at] == b'\r' && text.get(at + 1) != Some(&b'\n');
     if !(0..text.len()).any(|at| ends_alone(&text, at)) {

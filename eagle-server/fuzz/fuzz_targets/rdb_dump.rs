@@ -67,7 +67,7 @@ fuzz_target!(|body: &[u8]| {
                 );
             }
             // Written from the keyspace only: sorted, or from the nodes of the pool.
-            Value::Zset(_) | Value::Stream(_) | Value::Array(_) => return,
+            Value::Zset(_) | Value::Stream(..) | Value::Array(_) | Value::Module(_) => return,
             Value::PackedString(_) | Value::PackedHash(_) | Value::PackedZset(_) => {
                 unreachable!("looked at above")
             }

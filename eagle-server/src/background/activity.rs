@@ -64,11 +64,15 @@ impl Activity {
         let topology = (node.cluster.as_ref()).map_or(0, |cluster| cluster.topology().version());
         let settings = [others, node.config.shared().version(), topology];
         let is_settled = replace(&mut self.settings, settings) == settings
-            && node.is_serving.load(Relaxed)
-            && !node.following.is_recast();
+            && node.process.is_serving.load(Relaxed)
+            && !node.replication.following.is_recast();
 
         let (keyspace, usage) = (&node.keyspace, node.keyspace.usage());
-        let traffic = [of_applications, node.clients.len() as u64, usage.used];
+        let traffic = [
+            of_applications,
+            node.clients.registry.len() as u64,
+            usage.used,
+        ];
         let before = replace(&mut self.traffic, traffic);
         let sizes = [usage.used, usage.pages];
         let is_steady = is_settled
@@ -97,17 +101,17 @@ impl Activity {
         let count = |used: &[(usize, Kind)]| {
             let mut calls = [0; 3];
             for &(id, kind) in used {
-                calls[kind as usize] += node.stats.sum(|worker| &worker.commands[id].calls);
+                calls[kind as usize] += node.stats.workers.sum(|worker| &worker.commands[id].calls);
             }
             calls
         };
-        let total = node.stats.sum(|worker| &worker.commands_processed);
+        let total = node.stats.workers.sum(|worker| &worker.commands_processed);
         let calls = count(&self.used);
         let unexplained = total.wrapping_sub(calls.iter().sum());
         if replace(&mut self.unexplained, unexplained) == unexplained {
             return calls;
         }
-        let used = node.stats.used_commands().into_iter();
+        let used = node.stats.workers.used_commands().into_iter();
         self.used = Vec::from_iter(used.map(|id| (id, Kind::of(&table().entries()[id]))));
         let calls = count(&self.used);
         self.unexplained = total.wrapping_sub(calls.iter().sum());

@@ -52,8 +52,8 @@ impl Follower {
                 log(size);
             }
         });
-        node.evicting.store(true, Relaxed);
-        node.pressure.call();
+        node.storage.evicting.store(true, Relaxed);
+        node.storage.pressure.call();
     }
 }
 

@@ -83,8 +83,8 @@ impl Schedule {
 
 /// Returns the path of the file that stores the access times, or `None` if the pool is not a file.
 pub(super) fn file(node: &Node) -> Option<PathBuf> {
-    let home = node.services().shm_pool.get().map(|shm| shm.home());
-    let pool = home.or(node.opened.0.path.as_deref())?;
+    let home = node.storage.shm_pool.get().map(|shm| shm.home());
+    let pool = home.or(node.storage.opened.0.path.as_deref())?;
     std::path::absolute(pool.with_added_extension("clocks")).ok()
 }
 
@@ -94,7 +94,10 @@ pub(super) fn keep_file(node: &Node, stop: &AtomicBool) {
         return;
     };
     let restored = clocks::are_needed(node).then(|| try_undamaged(|| restore(node, &path)));
-    node.pressure.awaits_access_times.store(false, Relaxed);
+    node.storage
+        .pressure
+        .awaits_access_times
+        .store(false, Relaxed);
     if let Some(Ok(Err(error))) = restored
         && error.kind() != ErrorKind::NotFound
     {
@@ -165,6 +168,7 @@ pub(super) async fn follow_primary(node: Arc<Node>) {
         loop {
             ticks.next().await;
             let Some(link) = node
+                .replication
                 .following
                 .link()
                 .filter(|link| is_followed(&node, link))
@@ -182,7 +186,7 @@ pub(super) async fn follow_primary(node: Arc<Node>) {
         }
     };
     tokio::select! {
-        () = node.shutdown.requested() => {}
+        () = node.process.shutdown.requested() => {}
         () = follow => {}
     }
 }
@@ -200,7 +204,7 @@ async fn copy(node: &Arc<Node>, link: &Link) -> Option<Refused> {
     let login = Login {
         username: config.replication.masteruser.as_bytes().to_vec().into(),
         password: config.replication.masterauth.as_bytes().to_vec().into(),
-        connector: node.tls.replication_connector(),
+        connector: node.process.tls.replication_connector(),
     };
     let connecting = Client::connect(&link.primary.host, link.primary.port, &login);
     let mut client = timeout(REQUEST_TIME, connecting).await.ok()?.ok()?;

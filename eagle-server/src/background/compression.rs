@@ -3,7 +3,8 @@
 
 use crate::command::evict::{can_evict, idle_s, lfu_decayed};
 use crate::memory::density::key_count;
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
+use eagle_base::clock::unix_ms;
 use eagle_base::config::topic::StringCompression;
 use eagle_base::progress;
 use eagle_core::store::{Aim, Compressor, Passing, Walked, Worker};
@@ -64,7 +65,7 @@ pub(super) fn run(node: &Node, stop: &AtomicBool) {
     let _passing = Passing::begin();
     let (mut job, mut has_warned) = (None, false);
     while progress::goes_on(stop) {
-        node.halt.sit_out();
+        node.process.debug.sleep.sit_out();
         let mode = node.follow_compression();
         let aim = match mode {
             StringCompression::Yes | StringCompression::All => Aim::Compress,
@@ -87,7 +88,7 @@ pub(super) fn run(node: &Node, stop: &AtomicBool) {
         }
         has_warned = aim == Aim::Expand && (has_warned || lacks_room);
         if lacks_room || node.holds_compressor() {
-            node.rest(PERIOD, node.loading.current().is_some());
+            node.rest(PERIOD, node.files.loading.current().is_some());
             continue;
         }
         let (job, started) = (job.get_or_insert_with(|| Job::new(node)), processor_time());
@@ -128,7 +129,7 @@ fn lacks_room_to_expand(node: &Node) -> bool {
     let (config, room) = (node.config.load(), node.keyspace.headroom());
     let limit = config.memory.maxmemory;
     let margin = (limit / UNDO_MARGIN_SHARE).clamp(UNDO_MARGIN_BYTES.0, UNDO_MARGIN_BYTES.1);
-    let used = node.data_bytes() + node.clients.counted_memory();
+    let used = node.data_bytes() + node.clients.registry.counted_memory();
     (1..used + margin).contains(&limit) && !node.ignores_maxmemory(&config)
         || room.free < 2 * room.margin()
 }
@@ -268,7 +269,7 @@ impl Job {
             false => idle_s(clock, now_ms) == 0,
         };
         // Hold the training lock, because any step of the compressor may train a compression dictionary.
-        let _training = node.services().compression.training.lock();
+        let _training = node.storage.compression.training.lock();
         let goes_on = loop {
             if let Some(walked) = self
                 .compressor
@@ -281,7 +282,7 @@ impl Job {
             // is only free again after defragmentation.
             let room = keyspace.soft_headroom();
             if room.free < room.margin() / 2 {
-                node.pressure.call();
+                node.storage.pressure.call();
                 break false;
             }
             if aim == Aim::Expand && lacks_room_to_expand(node) {

@@ -62,15 +62,15 @@ async fn look_after_clients(node: Arc<Node>, workers: Arc<Pool>) {
     let (mut pool_file, mut turns) = (pool_file::Watch::default(), Turns::default());
     loop {
         tokio::select! {
-            () = node.shutdown.requested() => return node.set_level(Level::Changing),
+            () = node.process.shutdown.requested() => return node.set_level(Level::Changing),
             () = ticks.next() => {
                 activity.follow(&node);
-                workers.look_for_stalls(node.paging.is_on() && !node.is_idle());
-                if node.cron_paused.load(Ordering::Relaxed) {
+                workers.look_for_stalls(node.storage.paging.is_on() && !node.is_idle());
+                if node.process.debug.cron_paused.load(Ordering::Relaxed) {
                     continue;
                 }
                 let now_ms = steady_ms();
-                let clients = turns.next(&node.clients);
+                let clients = turns.next(&node.clients.registry);
                 close_idle(&node, &clients, now_ms);
                 look_after_memory(&node, &clients, now_ms);
                 sentinel::follow(&node);
@@ -81,7 +81,7 @@ async fn look_after_clients(node: Arc<Node>, workers: Arc<Pool>) {
                 saving::follow_save_points(&node);
                 append_log::follow(&node);
                 rounds.follow(&node);
-                node.replicas.keep_up_again();
+                node.replication.replicas.keep_up_again();
                 begin_again(&node);
                 pool_file.follow(&node);
             }
@@ -94,13 +94,17 @@ pub async fn certificates(node: Arc<Node>) {
     let ticks = Ticks::every(Duration::from_secs(1));
     loop {
         tokio::select! {
-            () = node.shutdown.requested() => return,
+            () = node.process.shutdown.requested() => return,
             () = ticks.next() => {}
         }
-        if node.tls.has_keys() {
+        if node.process.tls.has_keys() {
             // Not on this thread, which serves the cluster bus: the files may be on a slow disk.
             let node = node.clone();
-            let look = move || node.tls.look_after(&node.config, (unix_ms() / 1000) as i64);
+            let look = move || {
+                node.process
+                    .tls
+                    .look_after(&node.config, (unix_ms() / 1000) as i64)
+            };
             let _ = offload(look).await;
         }
     }
@@ -133,8 +137,8 @@ impl Shape {
         }
         if self.looks_left > 0 {
             self.looks_left -= 1;
-            if !node.blocked.is_empty() {
-                node.blocked.post_recheck();
+            if !node.clients.blocked.is_empty() {
+                node.clients.blocked.post_recheck();
             }
         }
     }
@@ -153,35 +157,34 @@ fn look_after_memory(node: &Node, clients: &[Arc<ClientInfo>], now_ms: u64) {
         let room = client.query_room_bytes.load(Ordering::Relaxed);
         if silent_ms > SILENT_MS && room > ROOM_BYTES_MIN {
             client.trim();
-            let released = &node.clients.memory.released;
+            let released = &node.clients.registry.memory.released;
             released.fetch_add(room as u64, Ordering::Relaxed);
         }
         // A soft limit can be exceeded for too long even if nothing more is written.
         let limits = &config.clients.client_output_buffer_limit;
-        node.clients.enforce_output_limit(client, limits);
+        node.clients.registry.enforce_output_limit(client, limits);
     }
     if let Some(bytes_max) = bytes_max {
         let limits = &config.clients.client_output_buffer_limit;
-        node.clients.recount(clients, bytes_max, limits);
+        node.clients.registry.recount(clients, bytes_max, limits);
     }
 }
 
 /// Updates the rates and peaks for INFO.
 fn sample(node: &Node, now_ms: u64) {
-    let stats = &node.stats;
+    let stats = &node.stats.workers;
     let counters = [
         stats.sum(|worker| &worker.commands_processed),
         stats.sum(|worker| &worker.net_input_bytes),
         stats.sum(|worker| &worker.net_output_bytes),
     ];
-    node.rates.sample(now_ms, counters);
-    node.monitors
+    node.stats.rates.sample(now_ms, counters);
+    node.clients
+        .monitors
         .key_samples
-        .tick(&node.tap, counters[0], now_ms);
-    let peak = node.used_peak.note(node.keyspace.counted_bytes());
-    node.services()
-        .later_counts
-        .note_peak(peak, unix_ms() / 1000);
+        .tick(&node.stats.tap, counters[0], now_ms);
+    let peak = node.stats.used_peak.note(node.keyspace.counted_bytes());
+    node.stats.later_counts.note_peak(peak, unix_ms() / 1000);
 }
 
 /// Keys to check in one step of active expiry.
@@ -242,7 +245,8 @@ impl Background {
         let limit = node.search_limit();
         node.indexes().memory.set_limit(&node.keyspace, limit);
         let has_access_times = clocks::file(node).is_some_and(|file| file.exists());
-        node.pressure
+        node.storage
+            .pressure
             .awaits_access_times
             .store(has_access_times, Ordering::Relaxed);
         let jobs: [(&str, Job); 5] = [
@@ -252,12 +256,12 @@ impl Background {
             ("checksums", |node, stop| damage::run(node, stop)),
             ("indexes", |node, stop| {
                 let (indexes, keyspace, pressure) =
-                    (node.indexes(), &node.keyspace, &node.pressure);
+                    (node.indexes(), &node.keyspace, &node.storage.pressure);
                 crate::indexing::jobs::Jobs {
                     indexes,
                     keyspace,
                     pressure,
-                    evicting: &node.evicting,
+                    evicting: &node.storage.evicting,
                     limit: &|| node.search_limit(),
                     rest: &|period| node.rest(period, false),
                     stop,
@@ -286,7 +290,7 @@ impl Background {
             }
         }
         let threads = background.threads.iter().map(|one| one.thread().clone());
-        node.services().quiet.threads.lock().extend(threads);
+        node.process.quiet.threads.lock().extend(threads);
         Ok(background)
     }
 
@@ -302,7 +306,7 @@ impl Background {
 /// Runs a job, and again if it has met damage.
 fn outlast_damage(run: Job, node: &Arc<Node>, stop: &AtomicBool) {
     while try_undamaged(|| run(node, stop)).is_err() && progress::goes_on(stop) {
-        node.saving.note_damage();
+        node.files.saving.note_damage();
         std::thread::park_timeout(period(&node.config.load()));
     }
 }
@@ -344,29 +348,29 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
     let mut namespaces = NamespaceCounter::default();
     let mut spare = SpareTime::default();
     while progress::goes_on(stop) {
-        node.halt.sit_out();
+        node.process.debug.sleep.sit_out();
         follow_cluster(node);
-        if node.following.is_recast() {
+        if node.replication.following.is_recast() {
             // If a change of role is still pending, skip the rest of this round, because requests are waiting for that change.
             continue;
         }
-        node.pressure.next_round();
+        node.storage.pressure.next_round();
         node.follow_ring();
         let period = period(&node.config.load());
         if node.is_damaged() {
-            node.pressure.sleep(period);
+            node.storage.pressure.sleep(period);
             continue;
         }
         headroom::follow_soft_ceiling(node);
         let (maxmemory, evicted) = (
             node.config.load().memory.maxmemory,
-            node.stats.evicted_keys.value(),
+            node.stats.workers.evicted_keys.value(),
         );
         density.follow(&node.keyspace, &mut worker, maxmemory, evicted);
         namespaces.begin_round(node);
         let started = Instant::now();
         let budget = period / DUTY;
-        let mut busy = !node.cron_paused.load(Ordering::Relaxed);
+        let mut busy = !node.process.debug.cron_paused.load(Ordering::Relaxed);
         let mut evicts = false;
         // The loop normally stops when its time `budget` is used up. It may use the whole period if keys must be evicted, or if the
         // processor is idle. It also continues while this thread has reserved slots that requests are waiting for.
@@ -385,7 +389,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
             busy |= namespaces.step(node, &mut worker);
             // Cleared before the check, so that a request that arrives meanwhile is handled next time.
             evicts = false;
-            if node.evicting.swap(false, Ordering::Relaxed) {
+            if node.storage.evicting.swap(false, Ordering::Relaxed) {
                 let used = node.keyspace.usage().used;
                 let mut evictor = Evictor {
                     node,
@@ -397,28 +401,28 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
                 // Eviction may exceed its share of the time only if it frees memory.
                 evicts = node.keyspace.usage().used < used;
                 if room == Room::Making {
-                    node.evicting.store(true, Ordering::Relaxed);
+                    node.storage.evicting.store(true, Ordering::Relaxed);
                     busy = true;
                 } else {
-                    node.pressure.note_caught_up();
+                    node.storage.pressure.note_caught_up();
                 }
             }
             if make_headroom(node, &mut worker, &mut candidates) {
                 (busy, evicts) = (true, true);
             }
-            if node.active_expire.load(Ordering::Relaxed) && !node.keeps_expired(unix_ms()) {
+            if node.process.debug.active_expire.load(Ordering::Relaxed) && !node.keeps_expired() {
                 let began = Instant::now();
                 let now_ms = unix_ms();
                 // WATCH knows the expiry time of a watched key, so only expired fields must be reported to it.
                 let mut commit = |view: View<'_>| {
                     // A pause may have begun while this thread waited for the slot lock. Then nothing may be deleted.
-                    if node.keeps_expired(unix_ms()) || node.hands_over(&view) {
+                    if node.keeps_expired() || node.hands_over(&view) {
                         return false;
                     }
                     let mut stream = node.stream();
                     stream.push_expired(&view, node.config.load().memory.lazyfree_lazy_expire);
                     for lapsed in view.lapsed() {
-                        node.watch.touch(lapsed.db, &lapsed.key);
+                        node.clients.watch.touch(lapsed.db, &lapsed.key);
                     }
                     if !stream.is_empty() {
                         node.mark_stream();
@@ -433,26 +437,30 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
                 let fields =
                     keyspace.expire_fields_step(&mut worker, now_ms, EXPIRE_BUDGET, &mut commit);
                 node.note_changes((keys + fields) as u64);
-                let counts = &node.services().later_counts;
+                let counts = &node.stats.later_counts;
                 (counts.keys_expired_actively).fetch_add(keys as u64, Ordering::Relaxed);
                 (counts.fields_expired_actively).fetch_add(fields as u64, Ordering::Relaxed);
                 busy |= keyspace.has_expired_keys() || fields > EXPIRE_BUDGET / 4;
                 let threshold_ms = node.config.load().monitoring.latency_monitor_threshold;
                 let took = began.elapsed();
-                node.expire_cycle_us
+                node.stats
+                    .expire_cycle_us
                     .fetch_add(took.as_micros() as u64, Ordering::Relaxed);
                 let took_ms = took.as_millis() as u64;
-                node.latency
+                node.stats
+                    .latency
                     .record("expire-cycle", now_ms / 1000, took_ms, threshold_ms);
             }
             // Leave the loop if writes are waiting for an urgent defragmentation walk.
             busy &= !defrag::is_urgent(node);
         }
         worker.end_duties();
-        if node.following.is_replica() && node.active_expire.load(Ordering::Relaxed) {
+        if node.replication.following.is_replica()
+            && node.process.debug.active_expire.load(Ordering::Relaxed)
+        {
             expire_own(node, &mut worker, &mut own_key);
         }
-        if !node.cron_paused.load(Ordering::Relaxed) {
+        if !node.process.debug.cron_paused.load(Ordering::Relaxed) {
             census.step(node, &mut worker);
             let usage = node.keyspace.usage();
             if usage.retired > 0 {
@@ -463,7 +471,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
             if is_much && asked_at.elapsed() >= GIVE_BACK_PERIOD {
                 asked_at = Instant::now();
                 worker.give_back(&node.keyspace.pin());
-                node.surrender.ask();
+                node.storage.surrender.ask();
             }
         }
         if defrag::is_urgent(node) {
@@ -479,7 +487,7 @@ fn run(node: &Arc<Node>, stop: &AtomicBool) {
             || !defragmenter.is_idle(node)
             || (0..node.config.load().databases()).any(|db| node.keyspace.may_expire(db as u8));
         let left = period.saturating_sub(started.elapsed());
-        node.pressure.sleep(node.pause_for(left, is_needed));
+        node.storage.pressure.sleep(node.pause_for(left, is_needed));
     }
 }
 

@@ -38,7 +38,7 @@ pub fn run(node: &Node, stop: &AtomicBool) {
     // it knows the blocks.
     let _ = try_undamaged(|| seals.are_kept().then(|| node.keyspace.index_parts()));
     while seals.are_kept() && progress::goes_on(stop) {
-        node.halt.sit_out();
+        node.process.debug.sleep.sit_out();
         match seals.damage() {
             None => seals.add_tables(),
             Some(damaged) => repair

@@ -19,8 +19,9 @@
 //! speed.
 
 use crate::command::headroom::{self, WALK_SHARE};
+use crate::node::Node;
 use crate::node::spare_time::SpareTime;
-use crate::node::{Node, unix_ms};
+use eagle_base::clock::unix_ms;
 use eagle_base::config::Config;
 use eagle_core::store::{DefragCursor, Emptied, Worker};
 use std::sync::atomic::Ordering::Relaxed;
@@ -84,16 +85,20 @@ impl Defragmenter {
     ) {
         let config = node.config.load();
         let is_quiet = !config.memory.activedefrag;
-        node.pressure.walk.lower_lead(period);
+        node.storage.pressure.walk.lower_lead(period);
         let usage = node.keyspace.usage();
-        let lasting_waste = &node.pressure.walk.lasting_waste;
+        let lasting_waste = &node.storage.pressure.walk.lasting_waste;
         lasting_waste.fetch_min(usage.pages.saturating_sub(usage.used), Relaxed);
         let is_idle = std::mem::replace(&mut self.changes, node.changes()) == node.changes();
-        if node.paging.is_on() && is_idle && self.cursor.is_none() && pack(node, worker, period) {
+        if node.storage.paging.is_on()
+            && is_idle
+            && self.cursor.is_none()
+            && pack(node, worker, period)
+        {
             return;
         }
         let percent = match is_quiet {
-            _ if node.paging.is_on() && !is_wasteful(node, PAGED_WASTE_SHARE) => None,
+            _ if node.storage.paging.is_on() && !is_wasteful(node, PAGED_WASTE_SHARE) => None,
             true => self.wastes_much(node).then_some(QUIET_PERCENT),
             false => share(&config, node),
         };
@@ -103,7 +108,7 @@ impl Defragmenter {
         if is_quiet {
             return self.run_quietly(node, worker, cursor, period, spare);
         }
-        let stats = &node.defrag;
+        let stats = &node.stats.defrag;
         let percent = percent.unwrap_or(config.memory.active_defrag_cycle_min);
         stats.running_percent.store(percent.into(), Relaxed);
         let (started, budget) = (Instant::now(), period * percent / 100);
@@ -120,7 +125,7 @@ impl Defragmenter {
             }
         };
         let took = started.elapsed();
-        node.latency.record(
+        node.stats.latency.record(
             "active-defrag-cycle",
             unix_ms() / 1000,
             took.as_millis() as u64,
@@ -145,7 +150,7 @@ impl Defragmenter {
     /// Walks for `time` without a pause, because writes depend on the walk. Writes may use up the free pages in
     /// proportion to its progress.
     pub fn hurry(&mut self, node: &Node, worker: &mut Worker, time: Duration) {
-        let (keyspace, walk) = (&node.keyspace, &node.pressure.walk);
+        let (keyspace, walk) = (&node.keyspace, &node.storage.pressure.walk);
         let urgent = self
             .urgent
             .take()
@@ -257,7 +262,7 @@ impl Defragmenter {
         }
         if !std::mem::replace(&mut self.has_asked, true) {
             worker.give_back(&node.keyspace.pin());
-            node.surrender.ask();
+            node.storage.surrender.ask();
             return None;
         }
         self.has_asked = false;
@@ -267,14 +272,14 @@ impl Defragmenter {
         }
         self.hits = 0;
         self.is_quiet = is_quiet;
-        node.defrag.current_us.store(0, Relaxed);
+        node.stats.defrag.current_us.store(0, Relaxed);
         Some(DefragCursor::default())
     }
 
     fn end(&mut self, node: &Node) {
         node.keyspace.end_defrag();
-        node.defrag.running_percent.store(0, Relaxed);
-        node.defrag.current_us.store(0, Relaxed);
+        node.stats.defrag.running_percent.store(0, Relaxed);
+        node.stats.defrag.current_us.store(0, Relaxed);
         if self.hits == 0 {
             self.rests_until = Some(Instant::now() + REST);
         }
@@ -303,7 +308,7 @@ fn pack(node: &Node, worker: &mut Worker, period: Duration) -> bool {
 
 /// Whether writes depend on a walk.
 pub fn is_urgent(node: &Node) -> bool {
-    node.pressure.walk.is_urgent.load(Relaxed)
+    node.storage.pressure.walk.is_urgent.load(Relaxed)
 }
 
 /// The percentage of time to use for the present fragmentation; `None` if it is too low.

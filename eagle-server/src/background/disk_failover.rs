@@ -22,12 +22,15 @@ pub(super) async fn run(node: Arc<Node>) {
     let (mut failing_since, mut attempts) = (None, Attempts::default());
     loop {
         tokio::select! {
-            () = node.shutdown.requested() => return,
+            () = node.process.shutdown.requested() => return,
             () = ticks.next() => {}
         }
         // No failover is needed if the disk works, or if this node is a replica. A damaged pool needs none either, because its repair
         // starts its own failover.
-        if step_down::can_write(&node) || node.is_damaged() || node.following.is_replica() {
+        if step_down::can_write(&node)
+            || node.is_damaged()
+            || node.replication.following.is_replica()
+        {
             failing_since = None;
             continue;
         }

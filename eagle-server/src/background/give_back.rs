@@ -93,7 +93,7 @@ pub fn run(node: &Node, stop: &AtomicBool) {
         node.keyspace.survey();
         node.keyspace.fill_reserve();
         unsharing.follow(node);
-        let clients = node.clients.len();
+        let clients = node.clients.registry.len();
         if clients >= CROWD_MIN {
             release_below = release_below.max(clients / 2);
         }
@@ -102,7 +102,10 @@ pub fn run(node: &Node, stop: &AtomicBool) {
             give_back_heap();
         }
         // Wait until the total stops growing: clients that were just told to free their buffers may still hold them.
-        let before = std::mem::replace(&mut released, node.clients.memory.released.load(RELAXED));
+        let before = std::mem::replace(
+            &mut released,
+            node.clients.registry.memory.released.load(RELAXED),
+        );
         if released == before && released - given_back >= BUFFER_BYTES_MIN {
             given_back = released;
             give_back_heap();
@@ -121,8 +124,8 @@ pub fn run(node: &Node, stop: &AtomicBool) {
             give_back_heap();
             search_due_at = now + SEARCH_PAUSE_MAX.min(now.elapsed() * SEARCH_DUTY);
         }
-        while progress::goes_on(stop) && !node.cron_paused.load(Ordering::Relaxed) {
-            node.halt.sit_out();
+        while progress::goes_on(stop) && !node.process.debug.cron_paused.load(Ordering::Relaxed) {
+            node.process.debug.sleep.sit_out();
             let started = Instant::now();
             if !node.keyspace.trim_step() {
                 break;

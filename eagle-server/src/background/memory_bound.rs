@@ -45,7 +45,7 @@ const STUCK: Duration = Duration::from_secs(1);
 
 /// How much of the pool may be in memory. `None` if the pool cannot be paged, or the available memory is unknown.
 pub fn bytes_max(node: &Node) -> Option<u64> {
-    if node.opened.0.medium != MediumKind::File {
+    if node.storage.opened.0.medium != MediumKind::File {
         return None;
     }
     match node.config.load().pool.pool_memory {
@@ -75,7 +75,7 @@ pub fn run(node: &Node, stop: &AtomicBool) {
             keeper.follow_bound(scope);
             thread::park_timeout(keeper.step());
         }
-        node.paging.close();
+        node.storage.paging.close();
     });
 }
 
@@ -120,7 +120,7 @@ impl<'n> Keeper<'n> {
             return;
         }
         self.looked_at = Some(Instant::now());
-        let (keyspace, paging) = (&self.node.keyspace, &self.node.paging);
+        let (keyspace, paging) = (&self.node.keyspace, &self.node.storage.paging);
         let directive = self.node.config.load().pool.pool_memory;
         let is_recent =
             |(at, was): (Instant, u64)| was == directive && at.elapsed() < MEMORY_PERIOD;
@@ -158,7 +158,7 @@ impl<'n> Keeper<'n> {
         let node = self.node;
         for _ in self.readers..worker_count(&node.config.load()).clamp(2, 8) {
             let reader = thread::Builder::new().name("reader".to_owned());
-            let read = Work::Background.pinned(move || node.paging.read(&node.keyspace));
+            let read = Work::Background.pinned(move || node.storage.paging.read(&node.keyspace));
             self.readers += usize::from(reader.spawn_scoped(scope, read).is_ok());
         }
         self.readers > 0
@@ -166,7 +166,7 @@ impl<'n> Keeper<'n> {
 
     /// Drops some pages if too many are in memory. Returns how long to pause.
     fn step(&mut self) -> Duration {
-        let (keyspace, paging) = (&self.node.keyspace, &self.node.paging);
+        let (keyspace, paging) = (&self.node.keyspace, &self.node.storage.paging);
         let Some(pager) = keyspace.pager().filter(|_| keyspace.is_paging()) else {
             return self.node.pause_for(PERIOD, false);
         };

@@ -46,7 +46,7 @@ impl Placement {
     /// Tells the keyspace how far it may grow. `memory_max` is how much of the pool may be in memory, or 0. Call it periodically.
     pub(super) fn follow(&mut self, node: &Node, memory_max: u64) {
         let keyspace = &node.keyspace;
-        if node.opened.0.medium != MediumKind::File {
+        if node.storage.opened.0.medium != MediumKind::File {
             return;
         }
         let (usage, released) = (keyspace.usage(), keyspace.released_bytes());

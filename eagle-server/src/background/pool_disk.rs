@@ -28,7 +28,7 @@ const SEARCH_DUTY: u32 = 100;
 
 /// Watches until `stop` is set.
 pub fn run(node: &Node, stop: &AtomicBool) {
-    if node.opened.0.medium != MediumKind::File {
+    if node.storage.opened.0.medium != MediumKind::File {
         return;
     }
     let mut watcher = Watcher {
@@ -43,7 +43,7 @@ pub fn run(node: &Node, stop: &AtomicBool) {
         watcher.check_writes();
         watcher.check_room();
         let is_refusing = watcher.retry_at.is_some() || watcher.lacks_room;
-        node.saving.note_pool(is_refusing);
+        node.files.saving.note_pool(is_refusing);
         watcher.check_reads();
         if !watcher.rewrite() {
             let is_needed = is_refusing || node.keyspace.disk().needs_new_blocks();
@@ -79,7 +79,7 @@ impl Watcher<'_> {
         };
         if self.retry_at.is_none() {
             self.retry_at = Some(Instant::now() + FIRST_RETRY);
-            node.saving.note_pool(true);
+            node.files.saving.note_pool(true);
             failure_note(node).leave();
             let pages = match disk.is_locked() {
                 true => "are locked in memory",
@@ -114,7 +114,7 @@ impl Watcher<'_> {
                 Rewrite::Done => {
                     self.retry_at = None;
                     failure_note(self.node).remove();
-                    self.node.saving.note_pool(self.lacks_room);
+                    self.node.files.saving.note_pool(self.lacks_room);
                     tracing::warn!("The disk has all pages of the pool again, and writes resume");
                 }
                 _ => self.retry_at = Some(Instant::now() + RETRY),
@@ -142,7 +142,7 @@ impl Watcher<'_> {
         if std::mem::replace(&mut self.read_errors, count) == count {
             return;
         }
-        let paging = &self.node.paging;
+        let paging = &self.node.storage.paging;
         paging.read_failed_at_ms.store(steady_ms(), Relaxed);
         if (self.read_error_logged_at).is_none_or(|at| at.elapsed() >= READ_ERROR_PERIOD) {
             self.read_error_logged_at = Some(Instant::now());
@@ -173,7 +173,7 @@ impl Unsharing {
         let Ok((bytes, is_unsharing)) = step else {
             return;
         };
-        if node.paging.shared_bytes.swap(bytes, Relaxed) == 0 && bytes > 0 {
+        if node.storage.paging.shared_bytes.swap(bytes, Relaxed) == 0 && bytes > 0 {
             let remedy = match is_unsharing {
                 true => "It gets blocks of its own",
                 false => "Changes need new blocks, and are refused if the disk is nearly full",

@@ -19,7 +19,7 @@ pub fn run(node: &Node, stop: &AtomicBool) {
     let bounds = [memory_bound::bytes_max(node), available];
     let mut at = bounds.into_iter().flatten().all(fits).then_some(0);
     while let Some(from) = at.filter(|_| progress::goes_on(stop) && !node.keyspace.is_paging()) {
-        node.halt.sit_out();
+        node.process.debug.sleep.sit_out();
         at = node.keyspace.read_ahead_step(from);
     }
 }

@@ -14,9 +14,10 @@
 use super::attempts::Attempts;
 use crate::command::own_files::{self, Unfit};
 use crate::command::step_down;
+use crate::node::Node;
 use crate::node::repair::{Origin, Probe};
-use crate::node::{Node, unix_ms};
 use crate::opening;
+use eagle_base::clock::unix_ms;
 use eagle_base::process::threads;
 use eagle_core::pmem::{Damaged, try_undamaged};
 use eagle_core::store::Access;
@@ -48,7 +49,7 @@ pub(super) struct Repair {
 
 impl Repair {
     pub fn begin(node: &Node, damaged: Damaged) -> Repair {
-        node.saving.note_damage();
+        node.files.saving.note_damage();
         tracing::error!(
             "Bytes on the disk have changed: {damaged}. Requests that need them get an error, and writes are refused. The \
              server repairs itself if a replica, its primary or its files have all writes; otherwise see `eagledb pool salvage`"
@@ -73,7 +74,8 @@ impl Repair {
     }
 
     pub fn step(&mut self, node: &Node) {
-        let is_serving = node.is_serving.load(Ordering::Acquire) && !node.shutdown.is_scheduled();
+        let is_serving = node.process.is_serving.load(Ordering::Acquire)
+            && !node.process.shutdown.is_scheduled();
         if !is_serving || self.looked_at.is_some_and(|at| at.elapsed() < PERIOD) {
             return;
         }
@@ -94,7 +96,7 @@ impl Repair {
     /// Finds the source from which a new pool can be filled. Returns `None` if it is too early to tell, and an error text if something
     /// prevents the repair.
     fn find_origin(&mut self, node: &Node) -> Result<Option<Origin>, String> {
-        if let Some(link) = node.following.link() {
+        if let Some(link) = node.replication.following.link() {
             if link.leaves_cluster() {
                 return Err("this primary follows a server outside its cluster".to_owned());
             }
@@ -129,7 +131,7 @@ impl Repair {
                 _ => Ok(None),
             };
         }
-        if node.following.is_recast() {
+        if node.replication.following.is_recast() {
             return Ok(None);
         }
         // Restart with an empty pool only after a FLUSHALL. A pool that merely looks empty is not enough, because it may look so only
@@ -148,7 +150,7 @@ impl Repair {
             self.failovers.note_failure();
             return Ok(None);
         }
-        if node.cluster.is_some() && node.started.elapsed() < REPLICAS_WAIT {
+        if node.cluster.is_some() && node.process.started.elapsed() < REPLICAS_WAIT {
             return Ok(None);
         }
         self.check_files(node)
@@ -217,7 +219,7 @@ fn restart(node: &Node, origin: Origin) {
         Origin::Flushed(_) => "as the damaged one has no keys",
     };
     *node.repair().next.lock() = Some(origin);
-    if node.shutdown.begin_restart() {
+    if node.process.shutdown.begin_restart() {
         tracing::warn!("The server restarts with a new pool, {purpose}");
     }
 }

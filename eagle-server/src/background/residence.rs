@@ -29,11 +29,11 @@ impl Residence {
         // The limit counts for root too, which may ignore it: locked pages cannot yield to other processes, so the administrator decides.
         let allowed = getrlimit(Resource::Memlock).current.unwrap_or(u64::MAX);
         if let Some(is_locked) = node.keyspace.disk().keep_in_memory(allowed.min(bound)) {
-            node.paging.is_locked.store(is_locked, Relaxed);
+            node.storage.paging.is_locked.store(is_locked, Relaxed);
         }
         let delay = QUIET_DELAY * u32::from(node.is_quiet());
         if bound == 0 {
-            node.paging.reclaimed_bytes.store(0, Relaxed);
+            node.storage.paging.reclaimed_bytes.store(0, Relaxed);
         } else if self.count_at.is_none_or(|at| at + delay <= Instant::now()) {
             self.count(node);
         }
@@ -44,7 +44,7 @@ impl Residence {
         let bytes = node.keyspace.disk().reclaimed_bytes().unwrap_or(0);
         self.count_at =
             Some(Instant::now() + COUNT_PERIOD.max((thread_time() - began) * COUNT_DUTY));
-        node.paging.reclaimed_bytes.store(bytes, Relaxed);
+        node.storage.paging.reclaimed_bytes.store(bytes, Relaxed);
         let is_much = bytes > LOSS_BYTES_MIN.max(node.keyspace.usage().pages / LOSS_SHARE);
         if is_much
             && self

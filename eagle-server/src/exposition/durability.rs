@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 pub(super) fn memory(page: &mut Exposition, node: &Node) {
     let used = node.keyspace.counted_bytes();
-    let clients = node.clients.all();
+    let clients = node.clients.registry.all();
     let clients: usize = clients.iter().map(|client| client.memory_bytes()).sum();
     page.value(
         MetricKind::Gauge,
@@ -25,18 +25,18 @@ pub(super) fn memory(page: &mut Exposition, node: &Node) {
         MetricKind::Counter,
         "eagledb_evicted_keys_total",
         "Keys evicted to free memory.",
-        node.stats.evicted_keys.value() as f64,
+        node.stats.workers.evicted_keys.value() as f64,
     );
     page.value(
         MetricKind::Counter,
         "eagledb_evicted_clients_total",
         "Clients disconnected to free memory.",
-        node.clients.memory.evicted.load(Ordering::Relaxed) as f64,
+        node.clients.registry.memory.evicted.load(Ordering::Relaxed) as f64,
     );
 }
 
 pub(super) fn snapshots(page: &mut Exposition, node: &Node) {
-    let past = node.saving.past();
+    let past = node.files.saving.past();
     for (name, help, value) in [
         (
             "eagledb_snapshot_last_success_timestamp_seconds",
@@ -46,12 +46,12 @@ pub(super) fn snapshots(page: &mut Exposition, node: &Node) {
         (
             "eagledb_snapshot_in_progress",
             "Whether a snapshot is being written.",
-            node.saving.current().is_some().into(),
+            node.files.saving.current().is_some().into(),
         ),
         (
             "eagledb_snapshot_last_ok",
             "Whether the last snapshot could be written.",
-            (!node.saving.has_failed()).into(),
+            (!node.files.saving.has_failed()).into(),
         ),
         (
             "eagledb_changes_since_snapshot",
@@ -70,7 +70,7 @@ pub(super) fn snapshots(page: &mut Exposition, node: &Node) {
 }
 
 pub(super) fn append_log(page: &mut Exposition, node: &Node) {
-    let figures = node.append_log.figures();
+    let figures = node.files.append_log.figures();
     for (name, help, value) in [
         (
             "eagledb_aof_enabled",

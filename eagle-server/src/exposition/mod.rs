@@ -15,6 +15,7 @@ use crate::command;
 use crate::node::Node;
 use eagle_base::config::Config;
 use eagle_base::config::command_line::REDIS_VERSION;
+use eagle_cluster::Entrance;
 use eagle_cluster::SLOT_COUNT;
 use eagle_core::store::DATABASES_MAX;
 use eagle_metrics::export::{Exposition, MetricKind};
@@ -76,7 +77,7 @@ fn node_of(observed: &Observed) -> Option<Arc<Node>> {
 fn nodes(node: Option<&Node>) -> String {
     let cluster = node.and_then(|node| node.cluster.as_ref());
     cluster
-        .and_then(|cluster| cluster.try_look(|state| state.nodes_text(false)))
+        .and_then(|cluster| cluster.try_look(|state| state.nodes_text(Entrance::default())))
         .unwrap_or_default()
 }
 
@@ -141,18 +142,18 @@ fn server(page: &mut Exposition, node: &Node) {
         MetricKind::Gauge,
         "eagledb_uptime_seconds",
         "Time since the start.",
-        node.started.elapsed().as_secs_f64(),
+        node.process.started.elapsed().as_secs_f64(),
     );
     page.value(
         MetricKind::Gauge,
         "eagledb_slowlog_entries",
         "Entries of the slow log.",
-        node.slowlog.len() as f64,
+        node.stats.slowlog.len() as f64,
     );
 }
 
 fn clients(page: &mut Exposition, node: &Node) {
-    let clients = node.clients.all();
+    let clients = node.clients.registry.all();
     let blocked = clients
         .iter()
         .filter(|client| client.blocked.load(Ordering::Relaxed));
@@ -232,14 +233,14 @@ fn totals(page: &mut Exposition, node: &Node, totals: &[Total]) {
             MetricKind::Counter,
             name,
             help,
-            node.stats.sum(counter) as f64,
+            node.stats.workers.sum(counter) as f64,
         );
     }
 }
 
 fn network(page: &mut Exposition, node: &Node) {
     totals(page, node, NETWORK);
-    let errors = node.errors.public_counts().into_iter();
+    let errors = node.stats.errors.public_counts().into_iter();
     page.labelled(
         MetricKind::Counter,
         "eagledb_errors_total",
@@ -256,7 +257,12 @@ fn commands(page: &mut Exposition, node: &Node) {
     let mut used: Vec<(&str, CommandTotals)> = command::table()
         .entries()
         .iter()
-        .map(|entry| (entry.full_name.as_str(), node.stats.command(entry.id)))
+        .map(|entry| {
+            (
+                entry.full_name.as_str(),
+                node.stats.workers.command(entry.id),
+            )
+        })
         .filter(|(_, totals)| totals.calls + totals.rejected > 0)
         .collect();
     let families: [CommandTotal; 3] = [
@@ -320,7 +326,7 @@ fn keyspace(page: &mut Exposition, node: &Node) {
         "Hash fields removed because they expired.",
         node.keyspace.counters().expired_fields as f64,
     );
-    let series = &node.services().series_counts;
+    let series = &node.stats.series_counts;
     page.value(
         MetricKind::Counter,
         "eagledb_series_requests_total",
@@ -338,7 +344,7 @@ fn keyspace(page: &mut Exposition, node: &Node) {
         MetricKind::Counter,
         "eagledb_lock_wait_seconds_total",
         "Time that requests have waited for locks. It is not part of the time of commands.",
-        node.stats.sum(|w| &w.lock_wait_ns) as f64 / 1e9,
+        node.stats.workers.sum(|w| &w.lock_wait_ns) as f64 / 1e9,
     );
 }
 
@@ -363,7 +369,7 @@ const SHARING: &[Total] = &[
 fn pool(page: &mut Exposition, node: &Node) {
     paging::paging(page, node);
     cache::cache(page, node);
-    let (report, took) = &node.opened;
+    let (report, took) = &node.storage.opened;
     page.facts(
         "eagledb_pool_info",
         "The medium that holds the pool.",
@@ -502,7 +508,7 @@ fn hot_slots(page: &mut Exposition, node: &Node) {
 fn busiest_slots(node: &Node) -> Vec<(u16, f64)> {
     const SHOWN: usize = 16;
     let mut slots: Vec<(u64, u16)> = (0..SLOT_COUNT)
-        .map(|slot| (node.slot_stats.of(slot).cpu_ns, slot))
+        .map(|slot| (node.stats.slot_stats.of(slot).cpu_ns, slot))
         .filter(|(cpu_ns, _)| *cpu_ns > 0)
         .collect();
     slots.sort_unstable_by_key(|slot| std::cmp::Reverse(*slot));

@@ -5,7 +5,7 @@ use eagle_metrics::export::{Exposition, MetricKind};
 use std::sync::atomic::Ordering;
 
 pub(super) fn paging(page: &mut Exposition, node: &Node) {
-    let figures = node.paging.figures(&node.keyspace);
+    let figures = node.storage.paging.figures(&node.keyspace);
     for (name, help, bytes) in [
         (
             "eagledb_pool_memory_max_bytes",
@@ -25,12 +25,12 @@ pub(super) fn paging(page: &mut Exposition, node: &Node) {
         (
             "eagledb_pool_reclaimed_bytes",
             "Pool space that the system has taken out of memory although the pool fits.",
-            node.paging.reclaimed_bytes.load(Ordering::Relaxed),
+            node.storage.paging.reclaimed_bytes.load(Ordering::Relaxed),
         ),
         (
             "eagledb_pool_shared_bytes",
             "Pool space whose blocks on the disk a copy of the file shares.",
-            node.paging.shared_bytes.load(Ordering::Relaxed),
+            node.storage.paging.shared_bytes.load(Ordering::Relaxed),
         ),
     ] {
         page.value(MetricKind::Gauge, name, help, bytes as f64);
@@ -64,7 +64,7 @@ pub(super) fn paging(page: &mut Exposition, node: &Node) {
         (
             "eagledb_disk_written_bytes_total",
             "Bytes that the server has made the kernel write to disks: the pool, snapshots, append-only files and the log.",
-            node.paging.written_bytes.load(Ordering::Relaxed) as f64,
+            node.storage.paging.written_bytes.load(Ordering::Relaxed) as f64,
         ),
         (
             "eagledb_pool_write_errors_total",

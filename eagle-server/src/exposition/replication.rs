@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) fn replication(page: &mut Exposition, node: &Node) {
-    let link = node.following.link();
+    let link = node.replication.following.link();
     page.value(
         MetricKind::Gauge,
         "eagledb_replica",
@@ -43,7 +43,7 @@ pub(super) fn replication(page: &mut Exposition, node: &Node) {
             link.silent_s(steady_s()) as f64,
         );
     }
-    let replicas = node.replicas.all();
+    let replicas = node.replication.replicas.all();
     page.value(
         MetricKind::Gauge,
         "eagledb_connected_replicas",

@@ -5,11 +5,11 @@ use eagle_metrics::export::{Exposition, MetricKind};
 use eagle_tls::Count;
 
 pub(super) fn tls(page: &mut Exposition, node: &Node) {
-    let (tally, Some(context)) = (&node.tls.tally, node.tls.context()) else {
+    let (tally, Some(context)) = (&node.process.tls.tally, node.process.tls.context()) else {
         return;
     };
     let sample = |(label, count): (&str, &Count)| (label.to_owned(), count.get() as f64);
-    let clients = node.clients.all();
+    let clients = node.clients.registry.all();
     page.value(
         MetricKind::Gauge,
         "eagledb_tls_connected_clients",

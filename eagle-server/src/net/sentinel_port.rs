@@ -3,8 +3,9 @@
 
 use super::accept::listener::set_options;
 use crate::command::family::sentinel::{After, PortClient, PortFacts};
-use crate::node::services::SentinelEvent;
-use crate::node::{Node, random_hex_id};
+use crate::node::Node;
+use crate::node::sentinel::SentinelEvent;
+use crate::repl::random_hex_id;
 use eagle_base::config::Config;
 use eagle_base::process::descriptors::{self, Use};
 use eagle_base::process::{socket, threads};
@@ -59,7 +60,7 @@ impl Port {
         let clients = &mut self.facts.borrow_mut().clients;
         *clients = clients.saturating_add_signed(change);
         self.node
-            .services()
+            .stats
             .measured
             .set_sentinel_port_clients(*clients as u64);
     }
@@ -87,7 +88,7 @@ impl SentinelPort {
 
     pub fn serve(self, node: &Arc<Node>) -> Result<Serving, String> {
         let (node, events) = (node.clone(), broadcast::Sender::new(EVENTS_MAX));
-        node.services().sentinel_clients.lock().port = Some(events.clone());
+        node.clients.sentinel.lock().port = Some(events.clone());
         let stop = CancellationToken::new();
         let stopped = stop.clone();
         let thread = threads::start("sentinel", move || {
@@ -154,8 +155,12 @@ async fn serve(socket: TcpStream, port: &Port) -> io::Result<()> {
         has_tls: node.config.load().sentinel.cluster_sentinel_tls,
         local: Some(socket.local_addr()?),
     };
-    let acceptor =
-        (entrance.has_tls).then(|| node.tls.client_acceptor().ok_or(io::ErrorKind::Unsupported));
+    let acceptor = (entrance.has_tls).then(|| {
+        node.process
+            .tls
+            .client_acceptor()
+            .ok_or(io::ErrorKind::Unsupported)
+    });
     let mut stream = Stream::accept(socket, acceptor.transpose()?.as_ref()).await?;
     port.last_id.update(|id| id + 1);
     let mut client = PortClient::new(node, port.last_id.get(), entrance);

@@ -1,6 +1,7 @@
 //! A node's part in an archive: its marks, whether it is a standby, and the last report of the commands that write or follow the archive.
 
-use super::{Node, unix_ms};
+use super::Node;
+use eagle_base::clock::unix_ms;
 use eagle_cluster::marks::Marks;
 use eagle_core::store::Access;
 use parking_lot::Mutex;
@@ -82,7 +83,7 @@ impl ArchiveReport {
 impl Node {
     #[inline]
     pub(crate) fn archiving(&self) -> &Archiving {
-        &self.services().archiving
+        &self.replication.archiving
     }
 
     /// Whether only ARCHIVE APPLY may change the data.

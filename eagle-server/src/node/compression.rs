@@ -79,21 +79,21 @@ impl Node {
     /// Whether memory is so short that the values from a primary are compressed as they are written.
     #[inline]
     pub(crate) fn compresses_replicated(&self) -> bool {
-        self.has_more_data_than(&self.services().compression.replicated_above)
+        self.has_more_data_than(&self.storage.compression.replicated_above)
     }
 
     /// Whether the values of RESTORE and of a slot import are compressed as they are written. `payload_bytes` are about to be restored.
     pub(crate) fn compresses_restored(&self, payload_bytes: usize) -> bool {
         /// A payload is compressed too, but less.
         const PAYLOAD_FACTOR: u64 = 4;
-        let above = self.services().compression.restored_above.load(Relaxed);
+        let above = self.storage.compression.restored_above.load(Relaxed);
         above != 0 && self.data_bytes() + PAYLOAD_FACTOR * payload_bytes as u64 > above
     }
 
     /// Whether the values of clients are compressed as they are written.
     #[inline]
     pub(crate) fn compresses_written(&self) -> bool {
-        self.has_more_data_than(&self.services().compression.written_above)
+        self.has_more_data_than(&self.storage.compression.written_above)
     }
 
     /// Limits the bytes of compressed values that writers store plain. Only the end of a walk `renews` their allowance.
@@ -123,16 +123,16 @@ impl Node {
     /// Whether the compressor must not walk over the keys now.
     pub(crate) fn holds_compressor(&self) -> bool {
         // The saved access times are stored by each key's location in the pool, and compression would move the keys.
-        self.pressure.awaits_access_times.load(Relaxed)
-            || self.loading.current().is_some()
+        self.storage.pressure.awaits_access_times.load(Relaxed)
+            || self.files.loading.current().is_some()
             || self.is_damaged()
-            || self.cron_paused.load(Relaxed)
+            || self.process.debug.cron_paused.load(Relaxed)
     }
 
     /// Whether a write for which `maxmemory` has no room should wait, because the compressor may still make room. Asks it to do so.
     #[cold]
     pub(crate) fn awaits_compressor(&self) -> bool {
-        let (state, now_ms) = (&self.services().compression, self.uptime_ms());
+        let (state, now_ms) = (&self.storage.compression, self.uptime_ms());
         if self.configured_modes().in_effect() != StringCompression::Yes
             || self.holds_compressor()
             || self.keyspace.is_paging()
@@ -154,24 +154,24 @@ impl Node {
     }
 
     fn uptime_ms(&self) -> u64 {
-        self.started.elapsed().as_millis() as u64
+        self.process.started.elapsed().as_millis() as u64
     }
 
     /// Whether writes have asked the compressor for room.
     pub(crate) fn is_compressor_awaited(&self) -> bool {
-        self.services().compression.awaited_until_ms.load(Relaxed) != 0
+        self.storage.compression.awaited_until_ms.load(Relaxed) != 0
     }
 
     /// Lets the writes that have asked for room wait longer.
     pub(crate) fn note_compressor_gain(&self) {
         let later = |until_ms| (until_ms != 0).then(|| self.uptime_ms() + PATIENCE_MS);
-        let _ = (self.services().compression.awaited_until_ms).try_update(Relaxed, Relaxed, later);
+        let _ = (self.storage.compression.awaited_until_ms).try_update(Relaxed, Relaxed, later);
     }
 
     /// Ends a walk that writes have asked for. `traffic` is the [traffic](Node::pool_traffic) before the walk, plus that of the walk itself.
     pub(crate) fn end_awaited_walk(&self, traffic: u64, has_left_work: bool) {
         let (state, maxmemory) = (
-            &self.services().compression,
+            &self.storage.compression,
             self.config.load().memory.maxmemory,
         );
         if self.bounded_bytes() > maxmemory {
@@ -197,7 +197,7 @@ impl Node {
         if !self.compresses_restored(0) || self.keyspace.compression_counts().dictionaries > 0 {
             return false;
         }
-        let restored_bytes = &self.services().compression.restored_bytes;
+        let restored_bytes = &self.storage.compression.restored_bytes;
         restored_bytes.fetch_add(bytes, Relaxed) % TRAINING_STEP_BYTES + bytes
             >= TRAINING_STEP_BYTES
     }
@@ -205,7 +205,7 @@ impl Node {
     /// Trains a compression dictionary if one is due, or waits for the thread that is training one. This blocks, so never call it on a
     /// thread that serves clients.
     pub(crate) fn train_dictionary(&self) {
-        let _training = self.services().compression.training.lock();
+        let _training = self.storage.compression.training.lock();
         Compressor::train(&self.keyspace);
     }
 
@@ -225,7 +225,7 @@ impl Node {
     /// Like [`Node::follow_compression`], with `new` values that are not in the configuration yet.
     pub(crate) fn apply_compression(&self, new: Option<Modes>) -> StringCompression {
         // The lock is held to the end, so that no thread overwrites a newer setting with an older one.
-        let mut modes = self.services().compression.modes.lock();
+        let mut modes = self.storage.compression.modes.lock();
         *modes = new.or(*modes);
         let set = modes.unwrap_or_else(|| self.configured_modes());
         let mode = set.in_effect();
@@ -238,7 +238,7 @@ impl Node {
         let pool_bytes = self.keyspace.headroom().ceiling / 4 * 3;
         self.keyspace.compress_at_once(match mode {
             StringCompression::All => AtOnce::All,
-            StringCompression::Yes if self.loading.current().is_some() => AtOnce::Loaded,
+            StringCompression::Yes if self.files.loading.current().is_some() => AtOnce::Loaded,
             StringCompression::Yes
                 if self.keyspace.is_paging() || self.keyspace.used_bytes() > pool_bytes =>
             {
@@ -254,7 +254,7 @@ impl Node {
         // `string-compression` alone compresses a load from its start.
         let starts_plain = (is_on(set.all) || !is_on(set.strings)) && !self.keyspace.is_paging();
         (self.keyspace).compress_loaded_above(u64::from(starts_plain) * maxmemory / RESTORED_SHARE);
-        let state = &self.services().compression;
+        let state = &self.storage.compression;
         for (above, bytes) in [
             (
                 &state.replicated_above,

@@ -44,7 +44,6 @@ pub struct Paging {
     pub(crate) shared_bytes: AtomicU64,
     /// Bytes that the process has made the kernel write to disks, as of the last second.
     pub(crate) written_bytes: AtomicU64,
-    pub(super) services: super::services::Services,
     /// How much of the pool may be in memory; 0 if there is no bound.
     pub bytes_max: AtomicU64,
     /// How often requests have waited for the disk, and for how long.

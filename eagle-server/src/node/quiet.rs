@@ -28,11 +28,11 @@ pub(crate) struct Quiet {
 
 impl Node {
     pub(crate) fn is_quiet(&self) -> bool {
-        self.services().quiet.level.load(Relaxed) != Level::Changing as u8
+        self.process.quiet.level.load(Relaxed) != Level::Changing as u8
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.services().quiet.level.load(Relaxed) == Level::Idle as u8
+        self.process.quiet.level.load(Relaxed) == Level::Idle as u8
     }
 
     /// The pause of a background thread whose usual one is `period`. A thread with work that comes due by the clock alone says
@@ -51,7 +51,7 @@ impl Node {
 
     /// Ends the rest of all background threads.
     pub(crate) fn wake_background(&self) {
-        self.services()
+        self.process
             .quiet
             .threads
             .lock()
@@ -61,10 +61,10 @@ impl Node {
 
     /// Sets the level. A change to a busier level wakes all background threads.
     pub(crate) fn set_level(&self, level: Level) {
-        let quiet = &self.services().quiet;
+        let quiet = &self.process.quiet;
         if quiet.level.swap(level as u8, Relaxed) > level as u8 {
             self.wake_background();
-            self.pressure.call();
+            self.storage.pressure.call();
             self.cluster.iter().for_each(|cluster| cluster.jobs.wake());
         }
     }

@@ -82,14 +82,14 @@ impl Repair {
 
 impl Node {
     pub(crate) fn repair(&self) -> &Repair {
-        &self.services().repair
+        &self.storage.repair
     }
 
     /// Records that a replacement of the pool has begun (`Some`) or ended (`None`). Returns the replacement that was running before.
     pub(crate) fn set_replacement(&self, replacement: Option<Replacement>) -> Option<Replacement> {
         let (repair, is_replacing) = (self.repair(), replacement.is_some());
         repair.is_replacing.store(is_replacing, Ordering::Release);
-        self.saving.set_replacing(is_replacing);
+        self.files.saving.set_replacing(is_replacing);
         std::mem::replace(&mut repair.replacement.lock(), replacement)
     }
 

@@ -10,10 +10,12 @@ use eagle_core::pmem::ring::KEPT_BYTES_MAX;
 impl Node {
     /// Turns the replication backlog on or off, as the configuration and the backlog's readers need it. Call it without any slot locked.
     pub fn follow_ring(&self) {
-        let (lacked_room, mut kept_bytes) = (self.history.lacks_room(), None);
+        let (lacked_room, mut kept_bytes) = (self.replication.history.lacks_room(), None);
         let wanted = || {
             let config = self.config.load();
-            self.replicas.set_maxmemory(config.memory.maxmemory);
+            self.replication
+                .replicas
+                .set_maxmemory(config.memory.maxmemory);
             kept_bytes = self
                 .needs_backlog(&config)
                 .then_some(self.ring_bytes(&config));
@@ -29,14 +31,16 @@ impl Node {
                 && !self.config.load().memory.maxmemory_policy.is_volatile()
         };
         let is_room_coming = |bytes| may_ask(&bytes) && self.is_cache(&self.config.load());
-        self.history.keep_or_wait(keyspace, wanted, is_room_coming);
-        if !self.history.lacks_room() {
+        self.replication
+            .history
+            .keep_or_wait(keyspace, wanted, is_room_coming);
+        if !self.replication.history.lacks_room() {
             if lacked_room {
-                self.pressure.withdraw();
+                self.storage.pressure.withdraw();
             }
         } else if let Some(bytes) = kept_bytes.filter(may_ask) {
             let margin = keyspace.headroom().margin();
-            self.pressure.ask(bytes + bytes / 8 + margin);
+            self.storage.pressure.ask(bytes + bytes / 8 + margin);
         }
     }
 
@@ -47,10 +51,10 @@ impl Node {
     }
 
     fn needs_backlog(&self, config: &Config) -> bool {
-        let is_logged = config.persistence.appendonly || self.append_log.is_on();
+        let is_logged = config.persistence.appendonly || self.files.append_log.is_on();
         match config.pool.pool_log {
             // A replica needs the backlog, because its replication offset is stored there.
-            _ if self.following.is_replica() => true,
+            _ if self.replication.following.is_replica() => true,
             // The backlog is needed, because the append-only files are written from it.
             _ if is_logged => true,
             // The backlog is needed, because the archive is written from it.
@@ -69,16 +73,16 @@ impl Node {
                 // Keep the backlog for `repl-backlog-ttl` after the last replica has disconnected, even across a restart. That replica may
                 // come back and continue from the backlog.
                 let ttl_s = config.replication.repl_backlog_ttl;
-                let is_kept =
-                    self.keyspace.ring_is_on() && self.replicas.want_backlog(ttl_s, steady_s());
-                self.replicas.follow() || is_kept
+                let is_kept = self.keyspace.ring_is_on()
+                    && self.replication.replicas.want_backlog(ttl_s, steady_s());
+                self.replication.replicas.follow() || is_kept
             }
         }
     }
 
     /// The configured size of the backlog, reduced to the largest possible size. A reduction is logged once.
     fn ring_bytes(&self, config: &Config) -> u64 {
-        let (wanted, replication) = (config.kept_log_bytes(), &self.services().replication);
+        let (wanted, replication) = (config.kept_log_bytes(), &self.replication);
         if wanted > KEPT_BYTES_MAX && replication.note_oversized_backlog(wanted) {
             tracing::warn!(
                 "The backlog holds at most {KEPT_BYTES_MAX} bytes, not the {wanted} of 'repl-backlog-size' or 'pool-log-size'"

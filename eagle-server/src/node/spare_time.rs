@@ -4,6 +4,8 @@
 //! A thread can detect this itself: if other threads need the processor, the thread has to wait, and the kernel counts
 //! the waiting time.
 
+use procfs::FromRead;
+use procfs::process::Schedstat;
 use std::time::{Duration, Instant};
 
 /// How often to ask the kernel.
@@ -48,10 +50,6 @@ impl SpareTime {
 
 /// How long the calling thread has waited for a processor since it started.
 pub fn waited() -> Option<Duration> {
-    let mut bytes = [0; 64];
-    let file = std::fs::File::open("/proc/thread-self/schedstat").ok()?;
-    let len = rustix::io::read(file, &mut bytes).ok()?;
-    let text = str::from_utf8(&bytes[..len]).ok()?;
-    let nanos = text.split_whitespace().nth(1)?.parse().ok()?;
-    Some(Duration::from_nanos(nanos))
+    let stat = Schedstat::from_file("/proc/thread-self/schedstat").ok()?;
+    Some(Duration::from_nanos(stat.run_delay))
 }

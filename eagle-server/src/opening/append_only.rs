@@ -171,7 +171,7 @@ impl Files {
             place, manifest, ..
         } = &self.found;
         let (end, position) = replay::load_to_end(node, place, manifest)?;
-        node.services().start.note_files_end(end);
+        node.files.start.note_files_end(end);
         let noted = replay::adopt_at(node, place, manifest, end, position).and_then(|()| {
             // Marks the snapshot file as known. Otherwise it would be loaded once `appendonly` is turned off.
             node.keyspace.set_origin(self.snapshot.unwrap_or_default())

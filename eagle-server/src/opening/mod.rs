@@ -379,7 +379,7 @@ impl Source {
         }
         node.forgive_changes(node.changes());
         if let Source::Snapshot(_) = self {
-            own_files::note_snapshot(node, &node.config.load(), node.loading.count());
+            own_files::note_snapshot(node, &node.config.load(), node.files.loading.count());
         }
         Ok(())
     }
@@ -454,7 +454,7 @@ fn pool_size(settings: &Config, pool: Option<&Path>) -> u64 {
 
 /// The note that records a failed write of this node's pool.
 pub fn failure_note(node: &Node) -> FailureNote {
-    let pool = node.opened.0.path.as_deref();
+    let pool = node.storage.opened.0.path.as_deref();
     FailureNote::of(pool, node.keyspace.disk().pool_id())
 }
 

@@ -78,7 +78,7 @@ impl Identity {
         Some(Identity {
             id: id(0)?,
             before: id(ID_BYTES).map(|before| (before, end(2 * ID_BYTES))),
-            earlier: is_there.then(|| (hex(earlier), end(EARLIER_END_AT))),
+            earlier: is_there.then(|| (hex::encode(earlier), end(EARLIER_END_AT))),
         })
     }
 
@@ -134,12 +134,8 @@ impl Identity {
             label[2 * ID_BYTES..2 * ID_BYTES + 8].copy_from_slice(&end.to_le_bytes());
         }
         if let Some((id, end)) = &self.earlier {
-            let digits = id.as_bytes().chunks_exact(2);
-            let bytes = digits.map(|pair| std::str::from_utf8(pair).ok());
-            let bytes = bytes.map(|pair| u8::from_str_radix(pair.unwrap_or("0"), 16));
-            for (place, byte) in label[EARLIER_AT..].iter_mut().zip(bytes) {
-                *place = byte.unwrap_or(0);
-            }
+            // A primary may have sent an ID that is not hexadecimal. Such an ID is not kept whole.
+            let _ = hex::decode_to_slice(id, &mut label[EARLIER_AT..][..ID_BYTES / 2]);
             label[EARLIER_END_AT..EARLIER_END_AT + 8].copy_from_slice(&end.to_le_bytes());
         }
         label
@@ -504,11 +500,7 @@ fn keep_smaller_ring(keyspace: &Keyspace, guard: &Guard, wanted: u64) {
 
 /// 40 random hex digits.
 pub fn random_hex_id() -> String {
-    hex(&rand::random::<[u8; ID_BYTES / 2]>())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&rand::random::<[u8; ID_BYTES / 2]>())
 }
 
 #[cfg(test)]

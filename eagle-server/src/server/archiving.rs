@@ -1,8 +1,9 @@
 //! Applies `archive-mode` and `standby-mode`, at the start and after CONFIG SET.
 
 use crate::command::blocking;
+use crate::node::Node;
 use crate::node::archiving::ArchiveReport;
-use crate::node::{Node, unix_ms};
+use eagle_base::clock::unix_ms;
 use eagle_base::config::Config;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,8 +18,8 @@ pub(super) fn configure(node: &Arc<Node>) {
         .on_apply(&["archive-mode", "standby-mode"], move |change| {
             let (old, new) = (change.old, &*change.new);
             if let Some(node) = weak.upgrade().filter(|_| old.archive != new.archive) {
-                let is_mid_stream =
-                    node.is_serving.load(Ordering::Acquire) && !node.following.is_replica();
+                let is_mid_stream = node.process.is_serving.load(Ordering::Acquire)
+                    && !node.replication.following.is_replica();
                 switch(&node, new, is_mid_stream);
             }
             Ok(())

@@ -5,9 +5,12 @@ use crate::exposition::Observed;
 use crate::opening::failure_note;
 use eagle_core::pmem::DiskState;
 use eagle_core::process::report_bus_errors;
+use procfs::FromRead;
+use procfs::process::{MMapPath, MemoryMaps};
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
 use std::sync::Weak;
 
 /// A disk with less free space than this counts as full.
@@ -21,12 +24,12 @@ const DISK_IS_FULL: &str = "its disk is full, and the change needs a new block: 
 pub fn report(observed: &Observed, is_file: bool) {
     let observed = observed.clone();
     let reporting = report_bus_errors(move |address| {
-        let maps = std::fs::read_to_string("/proc/self/maps").unwrap_or_default();
-        let place = address.and_then(|address| place_in(&maps, address as u64));
-        let cause = place.map(|(path, offset)| cause(path, offset));
+        let place = address.and_then(|address| place_of(address as u64));
+        let cause = place.as_ref().map(|(path, offset)| cause(path, *offset));
         let line = match (place.zip(cause.as_ref()), address) {
             (Some(((path, offset), cause)), _) => format!(
-                "SIGBUS: the system cannot provide the page at offset {offset} of {path}. The likely cause: {cause}. Exiting."
+                "SIGBUS: the system cannot provide the page at offset {offset} of {}. The likely cause: {cause}. Exiting.",
+                path.display()
             ),
             (None, Some(address)) => format!("SIGBUS at the address {address:#x}. Exiting."),
             (None, None) => "SIGBUS was sent by a process. Exiting.".to_owned(),
@@ -49,20 +52,17 @@ pub fn report(observed: &Observed, is_file: bool) {
     }
 }
 
-/// The file that is mapped at an address, and the offset in it. `maps` is the text of `/proc/self/maps`.
-fn place_in(maps: &str, address: u64) -> Option<(&str, u64)> {
-    let number = |digits| u64::from_str_radix(digits, 16).ok();
-    maps.lines().find_map(|line| {
-        let mut fields = line.splitn(6, ' ');
-        let (start, end) = fields.next()?.split_once('-')?;
-        let range = number(start)?..number(end)?;
-        let (offset, path) = (number(fields.nth(1)?)?, fields.nth(2)?.trim_start());
-        (range.contains(&address) && path.starts_with('/'))
-            .then(|| (path, offset + (address - range.start)))
-    })
+/// The file that is mapped at an address, and the offset in it.
+fn place_of(address: u64) -> Option<(PathBuf, u64)> {
+    let mut maps = MemoryMaps::from_file("/proc/self/maps").ok()?.into_iter();
+    let map = maps.find(|map| (map.address.0..map.address.1).contains(&address))?;
+    match map.pathname {
+        MMapPath::Path(path) => Some((path, map.offset + (address - map.address.0))),
+        _ => None,
+    }
 }
 
-fn cause(path: &str, offset: u64) -> String {
+fn cause(path: &Path, offset: u64) -> String {
     let file = match File::open(path) {
         Ok(file) => file,
         Err(error) => return format!("its file system has failed or is full ({error})"),

@@ -33,12 +33,12 @@ impl ClientsOf {
     /// data cannot be at the final offset by chance. Returns false if the node has no replication backlog, because its offset then does not
     /// reflect its writes.
     fn mark_pause(&self, node: &Node) -> bool {
-        let is_primary = !node.following.is_replica() && !node.is_demoted();
+        let is_primary = !node.replication.following.is_replica() && !node.is_demoted();
         if is_primary
             && !self.is_pause_marked.load(Relaxed)
             && let Some(head) = command::replication::ping(node)
         {
-            node.replicas.send(head);
+            node.replication.replicas.send(head);
             self.is_pause_marked.store(true, Relaxed);
         }
         self.is_pause_marked.load(Relaxed)
@@ -56,12 +56,15 @@ impl cluster::Listener for ClientsOf {
         let Some(node) = self.node.upgrade() else {
             return Default::default();
         };
-        let link = node.following.link();
+        let link = node.replication.following.link();
         // Only count the write pause of CLUSTER FAILOVER. The command FAILOVER uses the same kind of pause, but does not involve the
         // cluster bus.
-        let is_paused = node.pause.is_asked_by(PausedBy::Failover, steady_ms())
-            && node.failover.phase() == HandoverPhase::None;
-        let mut turn = node.services().turns.failover.lock();
+        let is_paused = node
+            .clients
+            .pause
+            .is_asked_by(PausedBy::Failover, steady_ms())
+            && node.replication.failover.phase() == HandoverPhase::None;
+        let mut turn = node.storage.turns.failover.lock();
         if !is_paused {
             turn.end();
         }
@@ -76,15 +79,15 @@ impl cluster::Listener for ClientsOf {
         // A replica serves its old copy, if it has one, until it begins to load the new one.
         let is_incomplete = link.as_ref().is_some_and(|link| match link.phase() {
             LinkPhase::Connected => false,
-            LinkPhase::Sync if node.loading.is_shown() => true,
+            LinkPhase::Sync if node.files.loading.is_shown() => true,
             _ => !link.has_old_copy(),
         });
         // A copy that lacks a write of the primary must not replace the primary.
         let lacks_write = crate::repl::History::is_incomplete(&node.keyspace);
         let link = link.filter(|_| !lacks_write);
         // Rank a replica with a damaged pool last. It is better than no replica, but any other replica is preferred in an election.
-        let is_flawed = lacks_write || node.is_damaged() && node.following.is_replica();
-        let has_copy = !is_incomplete && !node.following.awaits_other_data();
+        let is_flawed = lacks_write || node.is_damaged() && node.replication.following.is_replica();
+        let has_copy = !is_incomplete && !node.replication.following.awaits_other_data();
         cluster::ReplicationView {
             // For other nodes, a replica with offset 0 is one that is still loading.
             offset: match has_copy && !is_flawed {
@@ -98,7 +101,12 @@ impl cluster::Listener for ClientsOf {
 
     fn is_linked(&self) -> bool {
         self.node.upgrade().is_some_and(|node| {
-            !node.following.is_recast() && node.following.link().is_some_and(|link| link.is_up())
+            !node.replication.following.is_recast()
+                && node
+                    .replication
+                    .following
+                    .link()
+                    .is_some_and(|link| link.is_up())
         })
     }
 
@@ -107,20 +115,20 @@ impl cluster::Listener for ClientsOf {
             match until_ms {
                 Some(until_ms) => {
                     let (by, mode) = (PausedBy::Failover, PauseMode::Write);
-                    if !node.pause.is_asked_by(by, steady_ms()) {
+                    if !node.clients.pause.is_asked_by(by, steady_ms()) {
                         self.is_pause_marked.store(false, Relaxed);
                     }
-                    node.pause.start(by, until_ms, mode, steady_ms());
+                    node.clients.pause.start(by, until_ms, mode, steady_ms());
                     self.mark_pause(&node);
                 }
-                None => node.pause.end(PausedBy::Failover),
+                None => node.clients.pause.end(PausedBy::Failover),
             }
         }
     }
 
     fn follow(&self, (host, port): (String, u16), has_my_data: bool) {
         if let Some(node) = self.node.upgrade() {
-            node.following.recast(Recast {
+            node.replication.following.recast(Recast {
                 primary: Some(PrimaryAddress { host, port }),
                 keeps_copy: has_my_data,
                 flush: false,
@@ -130,7 +138,7 @@ impl cluster::Listener for ClientsOf {
 
     fn become_primary(&self, flush: bool) {
         if let Some(node) = self.node.upgrade() {
-            node.following.recast(Recast {
+            node.replication.following.recast(Recast {
                 primary: None,
                 keeps_copy: false,
                 flush,
@@ -141,7 +149,9 @@ impl cluster::Listener for ClientsOf {
     fn reshaped(&self, topology: &cluster::Topology) {
         if let Some(node) = self.node.upgrade() {
             node.cluster.iter().for_each(|cluster| cluster.jobs.wake());
-            node.slot_stats.reset(|slot| !topology.is_my_shards(slot));
+            node.stats
+                .slot_stats
+                .reset(|slot| !topology.is_my_shards(slot));
             self.served.follow(&node, topology);
             command::follow_slots(&node, |slot| !topology.is_my_shards(slot));
         }

@@ -13,8 +13,8 @@ use eagle_cluster as cluster;
 use eagle_core::process::Collation;
 use eagle_core::store::Keyspace;
 use eagle_search::schema::TermRules;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 
 /// Directives that the storage engine uses.
 const THRESHOLDS: &[&str] = &[
@@ -132,7 +132,7 @@ fn follow_collation(node: &Arc<Node>) {
             "" | "C" | "POSIX" => None,
             name => Some(Arc::new(Collation::load(name)?)),
         };
-        node.services().collation.store(collation);
+        node.process.collation.store(collation);
         Some(())
     }
     let name = &node.config.load().process.locale_collate;
@@ -150,7 +150,7 @@ fn follow_collation(node: &Arc<Node>) {
             Some(()) => Ok(()),
             // The server has started with this locale, and so without any.
             None if change.is_undo => {
-                node.services().collation.store(None);
+                node.process.collation.store(None);
                 Ok(())
             }
             None => Err("Invalid locale name".into()),
@@ -163,13 +163,17 @@ fn switch_observers(node: &Node, settings: &Config) {
     let events = settings.monitoring.notify_keyspace_events;
     let replacements =
         events.publish(EventClasses::OVERWRITTEN) || events.publish(EventClasses::TYPE_CHANGED);
-    node.monitors.switch(Observer::Replacements, replacements);
+    node.clients
+        .monitors
+        .switch(Observer::Replacements, replacements);
     let policy = settings.memory.maxmemory_policy;
     let is_lrm = matches!(
         policy,
         EvictionPolicy::AllkeysLrm | EvictionPolicy::VolatileLrm
     );
-    node.monitors.switch(Observer::Modifications, is_lrm);
+    node.clients
+        .monitors
+        .switch(Observer::Modifications, is_lrm);
     let is_density = matches!(
         policy,
         EvictionPolicy::AllkeysDensity | EvictionPolicy::VolatileDensity
@@ -193,7 +197,10 @@ pub(super) fn follow_config(node: &Arc<Node>) {
     });
     let replica = Arc::downgrade(node);
     node.config.on_apply(&["repl-timeout"], move |change| {
-        if let Some(link) = replica.upgrade().and_then(|node| node.following.link()) {
+        if let Some(link) = replica
+            .upgrade()
+            .and_then(|node| node.replication.following.link())
+        {
             *link.timeout.lock() =
                 std::time::Duration::from_secs(change.new.replication.repl_timeout.into());
         }
@@ -205,7 +212,7 @@ pub(super) fn follow_config(node: &Arc<Node>) {
             let bytes_max = change.new.client_bytes_max();
             if let (Some(node), Some(bytes_max)) = (clients.upgrade(), bytes_max) {
                 let limits = &change.new.clients.client_output_buffer_limit;
-                node.clients.recount_memory(bytes_max, limits);
+                node.clients.registry.recount_memory(bytes_max, limits);
             }
             Ok(())
         });
@@ -225,7 +232,7 @@ pub(super) fn follow_config(node: &Arc<Node>) {
     follow_term_rules(node);
     follow_compression(node);
     follow_collation(node);
-    let acl = node.acl.clone();
+    let acl = node.clients.acl.clone();
     node.config.on_apply(&["requirepass"], move |change| {
         acl.set_default_password(change.new.security.requirepass.as_bytes());
         Ok(())
@@ -241,15 +248,12 @@ pub(super) fn follow_config(node: &Arc<Node>) {
                      usage ({used}). Keys will be evicted or writes refused, as maxmemory-policy says."
                 );
             }
-            node.evicting.store(true, Ordering::Relaxed);
+            node.storage.evicting.store(true, Ordering::Relaxed);
         }
         Ok(())
     });
     command::foreign_nodes::restore(node);
     command::sharing::secret::follow_password(node);
-    if let Some(cluster) = &node.cluster {
-        follow_profile(node, Arc::downgrade(cluster));
-    }
 }
 
 /// Call this after the listeners have their hook. Hooks run in order, and the node must not announce a port that it then fails to bind.
@@ -257,24 +261,15 @@ pub(super) fn follow_cluster_config(node: &Node) {
     let Some(cluster) = node.cluster.as_ref().map(Arc::downgrade) else {
         return;
     };
-    node.config
-        .on_apply(cluster::start::DIRECTIVES, move |change| {
-            match cluster.upgrade() {
-                Some(cluster) => Ok(cluster::start::apply_config(&cluster, change.new)?),
-                None => Ok(()),
-            }
-        });
-}
-
-fn follow_profile(node: &Node, cluster: Weak<cluster::Cluster>) {
-    let apply = move |settings: &Config| {
+    let apply = move |config: &Config| {
         if let Some(cluster) = cluster.upgrade() {
-            cluster::start::apply_profile(&cluster, settings);
+            cluster::start::apply_config(&cluster, config);
         }
     };
+    // Shared settings may have changed the directives since the cluster was started.
     apply(&node.config.snapshot());
     node.config
-        .on_apply(cluster::start::PROFILE_DIRECTIVES, move |change| {
+        .on_apply(cluster::start::DIRECTIVES, move |change| {
             apply(change.new);
             Ok(())
         });

@@ -4,7 +4,7 @@ use crate::command::lossless_settings::{apply, is_on, reconnect};
 use crate::command::{ancestry, fsync_claim};
 use crate::node::Node;
 use eagle_cluster::Cluster;
-use eagle_cluster::lossless::{self, DataSource, Loaded};
+use eagle_cluster::lossless::{DataSource, Loaded};
 use eagle_cluster::state::ClusterState;
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,17 +62,17 @@ pub(super) fn start(
     source: DataSource,
     replaces_pool: bool,
 ) -> impl Future<Output = ()> + use<> {
-    let (node, gate) = (node.clone(), lossless::gate(cluster).clone());
-    let files_end = node.services().start.files_end();
+    let (node, gate) = (node.clone(), cluster.gate().clone());
+    let files_end = node.files.start.files_end();
     // Append-only files of an earlier release have no replication offset, so they cannot be compared with a replica's data. Trust them
     // without a comparison if they were fsynced before each reply, because a replica may have fewer writes.
     let is_beyond_comparison = source == DataSource::AppendOnlyFiles
         && files_end.is_some_and(|end| end.offset.is_none() && end.has_changes_without_offset)
         && fsync_claim::fsyncs_always(&node)
-        && !node.following.is_replica();
+        && !node.replication.following.is_replica();
     let loaded = Loaded {
         source,
-        pool: u128::from_be_bytes(match node.opened.0.path {
+        pool: u128::from_be_bytes(match node.storage.opened.0.path {
             Some(_) => node.keyspace.pool_id(),
             None => eagle_base::process::boot_id(),
         }),
@@ -89,7 +89,7 @@ pub(super) fn start(
                 tokio::time::sleep(PERIOD).await;
             };
             tokio::select! {
-                _ = node.shutdown.requested() => return,
+                _ = node.process.shutdown.requested() => return,
                 () = next_look => {}
             }
             fsync_claim::renew(&node);

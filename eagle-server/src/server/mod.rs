@@ -36,6 +36,8 @@ use crate::command::family::scripting;
 use crate::exposition::{self, Observed};
 use crate::net;
 use crate::node::Node;
+use crate::node::clients::Clients;
+use crate::node::process::Process;
 use crate::node::repair::Origin;
 use crate::node::shutdown::SIGNALS;
 use crate::opening;
@@ -273,17 +275,11 @@ fn run_node(
         let _inside = runtime.enter();
         cluster::seeds::start(of_cluster.as_ref(), &config.snapshot())?;
     }
-    let node = Node::new(
-        config,
-        config_file,
-        acl,
-        keyspace,
-        of_cluster,
-        (opened.report, opened.took),
-        started,
-    );
-    let tls = tls.clone();
-    let node = Arc::new(Node { tls, ..node });
+    let process = Process::new(config_file, started, tls.clone(), command::SOURCES);
+    let report = (opened.report, opened.took);
+    let node = Arc::new(Node::new(
+        config, process, acl, keyspace, of_cluster, report,
+    ));
     node.set_replacement(opened.replacement);
     node.repair().failures.store(failures, Ordering::Relaxed);
     command::own_files::note_place(&node);
@@ -293,18 +289,18 @@ fn run_node(
         command::own_files::note_snapshot(&node, &settings, 0);
     }
     if let Some(version) = opened.kept_version {
-        node.services().files.keep_version(version);
+        node.files.keep_version(version);
     }
     if let Some(shm) = opened.shm {
-        node.services().shm_pool.get_or_init(|| shm);
+        node.storage.shm_pool.get_or_init(|| shm);
     }
     if let Some(pool) = opened.beside_ahead {
         node.repair().beside_ahead.get_or_init(|| pool);
     }
     if let Some(signals) = signals {
-        node.shutdown.obey(signals);
+        node.process.shutdown.obey(signals);
     }
-    node.saving.begin_at(steady_s());
+    node.files.saving.begin_at(steady_s());
     scripting::load_libraries(&node);
     command::health::measure_anew(&node);
     // This is the only place that sets it.
@@ -338,9 +334,9 @@ fn run_node(
         monitoring.join();
     }
     // These connections must stay open until the process ends.
-    std::mem::forget(node.shutdown.take_open());
+    std::mem::forget(node.process.shutdown.take_open());
     node.config.keep_hooks(lasting_hooks);
-    let mut restarts = outcome.is_ok() && node.shutdown.restarts();
+    let mut restarts = outcome.is_ok() && node.process.shutdown.restarts();
     let repair = next_repair(&node, outcome.as_ref().ok().copied().flatten());
     let unfinished = node.set_replacement(None);
     if node.repair().is_done.load(Ordering::Relaxed) {
@@ -392,7 +388,11 @@ fn run_node(
 fn next_repair(node: &Node, digest: Option<u64>) -> Option<Origin> {
     match node.repair().next.lock().take()? {
         Origin::Files(_) => digest.map(Origin::Files),
-        Origin::Primary => node.following.is_replica().then_some(Origin::Primary),
+        Origin::Primary => node
+            .replication
+            .following
+            .is_replica()
+            .then_some(Origin::Primary),
         flushed @ Origin::Flushed(_) => node.keyspace.is_empty().then_some(flushed),
     }
 }
@@ -416,13 +416,13 @@ fn take_down(
     const IN_USE: &str =
         "The pool is still in use at shutdown; it will be recovered at the next start";
     let note = opening::failure_note(&node);
-    let shm = node.services().shm_pool.get().cloned();
+    let shm = node.storage.shm_pool.get().cloned();
     let Node {
         keyspace,
         cluster,
         config,
-        config_file,
-        acl,
+        process: Process { config_file, .. },
+        clients: Clients { acl, .. },
         ..
     } = Arc::into_inner(node).ok_or(IN_USE)?;
     drop(cluster);

@@ -143,7 +143,8 @@ impl Link {
             Phase::Ending => Some(Work::End),
             Phase::Serving(node) => {
                 let node = node.upgrade()?;
-                let is_ending = node.shutdown.is_scheduled() && !node.scripts.running.is_busy();
+                let is_ending =
+                    node.process.shutdown.is_scheduled() && !node.scripts.running.is_busy();
                 is_ending.then_some(Work::End)
             }
         }

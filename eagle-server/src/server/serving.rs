@@ -49,8 +49,10 @@ pub(super) async fn serve_until_shutdown(
     let replaces_pool = source.as_ref().is_some_and(Source::replaces_pool);
     let data_source = match &source {
         _ if replaces_pool => DataSource::Other,
-        Some(Source::Files(_)) if is_repair && !node.following.is_replica() => DataSource::Repair,
-        None if !node.opened.0.created => DataSource::Pool,
+        Some(Source::Files(_)) if is_repair && !node.replication.following.is_replica() => {
+            DataSource::Repair
+        }
+        None if !node.storage.opened.0.created => DataSource::Pool,
         Some(Source::Files(_)) => DataSource::AppendOnlyFiles,
         _ => DataSource::Other,
     };
@@ -68,7 +70,7 @@ pub(super) async fn serve_until_shutdown(
     let mut loaded = tokio::select! {
         biased;
         loaded = &mut loading => Some(loaded),
-        () = node.loading.shown() => None,
+        () = node.files.loading.shown() => None,
     };
     let listening = Listening::start(node, &pool, listeners)
         .map_err(|error| format!("Can't accept connections: {error}"))?;
@@ -79,9 +81,9 @@ pub(super) async fn serve_until_shutdown(
     let mut background = None;
     let outcome = match loaded {
         // The shutdown has also stopped the loading.
-        _ if node.shutdown.is_requested() => Ok(()),
+        _ if node.process.shutdown.is_requested() => Ok(()),
         Some(Err(error)) => {
-            node.shutdown.begin();
+            node.process.shutdown.begin();
             Err(error)
         }
         _ => {
@@ -100,12 +102,12 @@ pub(super) async fn serve_until_shutdown(
                 ));
                 bus.spawn();
             }
-            if let Some(link) = node.following.link() {
+            if let Some(link) = node.replication.following.link() {
                 command::follow::begin(node, link);
             }
             command::standby::start(node);
             command::health::measure_anew(node);
-            node.is_serving.store(true, Ordering::Release);
+            node.process.is_serving.store(true, Ordering::Release);
             command::ancestry::note_term(node);
             log_ready(&settings);
             service_manager.tell_ready(node);
@@ -113,13 +115,13 @@ pub(super) async fn serve_until_shutdown(
         }
     };
 
-    node.shutdown.requested().await;
+    node.process.shutdown.requested().await;
     // Before the waits below, because a snapshot may need slots that a script has locked.
     node.scripts.running.end_all();
-    node.saving.close();
-    node.append_log.give_up_rewrite();
-    node.syncs.cancel();
-    match node.shutdown.restarts() {
+    node.files.saving.close();
+    node.files.append_log.give_up_rewrite();
+    node.replication.syncs.cancel();
+    match node.process.shutdown.restarts() {
         true => service_manager.tell_restarting(),
         false => service_manager.tell_ending(),
     }
@@ -138,11 +140,12 @@ pub(super) async fn serve_until_shutdown(
     if let Some(background) = background {
         background.join();
     }
-    node.following.join();
+    node.replication.following.join();
     // No thread is left that could start another snapshot or change anything.
-    node.saving.join();
-    let is_held = node.is_serving.load(Ordering::Acquire) && own_files::have_all_writes(node);
-    node.append_log.close();
+    node.files.saving.join();
+    let is_held =
+        node.process.is_serving.load(Ordering::Acquire) && own_files::have_all_writes(node);
+    node.files.append_log.close();
     let digest = is_held.then(|| own_files::digest(node)).flatten();
     node.keyspace.seals().set_closing_note(digest.unwrap_or(0));
     memory.join();
@@ -178,23 +181,24 @@ async fn make_ready(
     }
     // Clients that are connected already must not write between the end of the loading and the start of the
     // append-only file.
-    node.pause
+    node.clients
+        .pause
         .start(PausedBy::Server, u64::MAX, PauseMode::Write, steady_ms());
     let mut outcome = load(node, source, superseded).await;
-    if outcome.is_ok() && !node.shutdown.is_requested() {
+    if outcome.is_ok() && !node.process.shutdown.is_requested() {
         let owner = node.clone();
         let mut starting = pin!(offload(move || append_log::start(&owner)));
         let started = tokio::select! {
             started = &mut starting => started,
-            () = node.shutdown.requested() => {
-                node.append_log.give_up_rewrite();
+            () = node.process.shutdown.requested() => {
+                node.files.append_log.give_up_rewrite();
                 starting.await
             }
         };
         outcome = started
             .unwrap_or_else(|_| Err("Starting the append-only file has panicked".to_owned()));
     }
-    node.pause.end(PausedBy::Server);
+    node.clients.pause.end(PausedBy::Server);
     outcome
 }
 
@@ -217,8 +221,8 @@ async fn load(
     }));
     let loaded = tokio::select! {
         loaded = &mut loading => loaded,
-        () = node.shutdown.requested() => {
-            node.loading.cancel();
+        () = node.process.shutdown.requested() => {
+            node.files.loading.cancel();
             loading.await
         }
     };
@@ -228,8 +232,8 @@ async fn load(
 /// Blocks this thread's runtime, and so the cluster bus, during DEBUG SLEEP.
 async fn obey_halts(node: Arc<Node>) {
     tokio::select! {
-        () = node.shutdown.requested() => {}
-        () = node.halt.obey() => {}
+        () = node.process.shutdown.requested() => {}
+        () = node.process.debug.sleep.obey() => {}
     }
 }
 

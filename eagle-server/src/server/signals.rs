@@ -14,7 +14,7 @@ use tokio::io::unix::AsyncFd;
 
 /// SIGTERM and SIGINT shut the server down cleanly; a second SIGINT ends the process at once.
 pub async fn obey(node: Arc<Node>) {
-    let Some(Ok(watched)) = node.shutdown.signals().map(watch) else {
+    let Some(Ok(watched)) = node.process.shutdown.signals().map(watch) else {
         tracing::warn!("Can't watch for signals");
         return;
     };
@@ -22,14 +22,15 @@ pub async fn obey(node: Arc<Node>) {
     let mut interrupted = None;
     loop {
         let (signal, scheduled) = tokio::select! {
-            () = node.shutdown.requested(), if interrupted.is_none() => return,
-            next = next_signal(&watched, &node.shutdown) => next,
+            () = node.process.shutdown.requested(), if interrupted.is_none() => return,
+            next = next_signal(&watched, &node.process.shutdown) => next,
         };
         let process = &node.config.load().process;
         let request = match signal {
             EndSignal::Terminate => process.shutdown_on_sigterm,
             EndSignal::Interrupt => {
-                let is_ending = |at| node.shutdown.is_requested() || node.shutdown.stands(at);
+                let is_ending =
+                    |at| node.process.shutdown.is_requested() || node.process.shutdown.stands(at);
                 if interrupted.is_some_and(is_ending) {
                     tracing::warn!("You insist... exiting now.");
                     saving::remove_temporary(&node.config.load());
@@ -55,10 +56,10 @@ pub async fn obey(node: Arc<Node>) {
         let owner = node.clone();
         tokio::spawn(async move {
             // Scheduled shutdowns belong to the periodic work, which may be paused.
-            while owner.cron_paused.load(Ordering::Relaxed) {
+            while owner.process.debug.cron_paused.load(Ordering::Relaxed) {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
-            if !owner.shutdown.stands(scheduled) {
+            if !owner.process.shutdown.stands(scheduled) {
                 return;
             }
             let _ = offload(move || ending::shut_down(&owner, scheduled, request)).await;

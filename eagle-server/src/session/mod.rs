@@ -173,11 +173,8 @@ pub struct Session {
     pub script_time: Option<std::time::Duration>,
 
     // Replication, slot migration and forwarding.
-    /// The requests are a primary's replication stream, or run like one. The server asks `Session::origin` instead.
-    pub is_primary: bool,
-    /// The client stands for an append-only file being loaded. It is treated as the primary, except that no pause
-    /// holds it and its changes are not logged again.
-    pub is_file: bool,
+    /// Who sends the present request.
+    pub origin: Origin,
     /// The client is the source of slots that move here. Its requests run like those of a primary.
     pub import: Option<Box<Inbound>>,
     /// The port and capabilities that the client announced with REPLCONF.
@@ -266,8 +263,7 @@ impl Session {
             script_slot: Cell::new(None),
             streamed_bytes: Cell::new(0),
             ends_multi: Cell::new(false),
-            is_primary: false,
-            is_file: false,
+            origin: Origin::Client,
             import: None,
             offer: ReplicaOffer::default(),
             written: 0,

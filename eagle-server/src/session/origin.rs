@@ -1,13 +1,11 @@
 //! Who sends the requests of a session, and what follows from that.
 
-use super::Session;
-
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Origin {
     Client,
     /// The replication stream of this node's primary, or a piece of an archived one.
     Primary,
-    /// An append-only file that is being loaded.
+    /// An append-only file that is being loaded. No pause holds its requests, and its changes are not logged again.
     File,
     /// The source of slots that move here.
     Import,
@@ -44,24 +42,5 @@ impl Origin {
     #[inline]
     pub fn may_wait(self) -> bool {
         self.is_client()
-    }
-}
-
-impl Session {
-    /// The origin of the present request. Released code may set the public fields, so they store it.
-    #[inline]
-    pub(crate) fn origin(&self) -> Origin {
-        match self.is_primary {
-            false => Origin::Client,
-            true if self.is_file => Origin::File,
-            true if self.import.is_some() => Origin::Import,
-            true => Origin::Primary,
-        }
-    }
-
-    /// For [`Origin::Import`], the caller also sets `import`.
-    #[inline]
-    pub(crate) fn set_origin(&mut self, origin: Origin) {
-        (self.is_primary, self.is_file) = (!origin.is_client(), origin == Origin::File);
     }
 }

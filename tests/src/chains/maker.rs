@@ -206,6 +206,5 @@ pub(super) fn directory_constraint(is_permitted: bool, subject: &str) -> String 
     for tag in [0xa4, 0x30, if is_permitted { 0xa0 } else { 0xa1 }, 0x30] {
         der.splice(..0, [tag, der.len() as u8]);
     }
-    let digits: Vec<String> = der.iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("nameConstraints=critical,DER:{}", digits.join(":"))
+    format!("nameConstraints=critical,DER:{}", hex::encode(der))
 }

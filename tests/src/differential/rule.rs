@@ -155,8 +155,7 @@ fn example_word(word: &str) -> Vec<u8> {
     let Some(digits) = word.strip_prefix("0x:") else {
         return word.into();
     };
-    let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).expect("hexadecimal digits");
-    payloads::sealed((0..digits.len()).step_by(2).map(byte).collect())
+    payloads::sealed(hex::decode(digits).expect("hexadecimal digits"))
 }
 
 /// A reply as patterns see it.

@@ -12,7 +12,6 @@
 
 mod dense;
 mod estimate;
-mod murmur;
 mod sparse;
 
 use crate::sync::vectorised;
@@ -165,7 +164,9 @@ fn histogram(registers: &Registers) -> [u32; 64] {
 
 /// The register of an element, and the value to which the element raises it.
 pub fn register_of(element: &[u8]) -> (usize, u8) {
-    let hash = murmur::hash(element);
+    /// The seed that Redis uses.
+    const SEED: u64 = 0xadc8_3b19;
+    let hash = super::murmur::murmur_64(element, SEED);
     // The bit after the last one ends every run.
     let run = (hash >> INDEX_BITS | 1 << RUN_BITS).trailing_zeros() + 1;
     (hash as usize & (REGISTERS - 1), run as u8)

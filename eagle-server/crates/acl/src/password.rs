@@ -28,22 +28,9 @@ impl PasswordHash {
 
     /// Reads 64 lower-case hex digits.
     pub fn parse(text: &[u8]) -> Option<PasswordHash> {
-        let digit = |byte: u8| match byte {
-            b'0'..=b'9' => Some(byte - b'0'),
-            b'a'..=b'f' => Some(byte - b'a' + 10),
-            _ => None,
-        };
-        let (pairs, []) = text.as_chunks::<2>() else {
-            return None;
-        };
         let mut hash = Zeroizing::new([0; 32]);
-        if pairs.len() != hash.len() {
-            return None;
-        }
-        for (byte, [high, low]) in hash.iter_mut().zip(pairs) {
-            *byte = digit(*high)? << 4 | digit(*low)?;
-        }
-        Some(PasswordHash(hash))
+        hex::decode_to_slice(text, &mut *hash).ok()?;
+        (!text.iter().any(u8::is_ascii_uppercase)).then_some(PasswordHash(hash))
     }
 
     /// Compares in constant time, so the duration does not tell where they differ.
@@ -70,7 +57,7 @@ fn wipe_stack() {
 /// 64 hex digits.
 impl fmt::Display for PasswordHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&Zeroizing::new(hex::encode(self.0.as_slice())))
     }
 }
 

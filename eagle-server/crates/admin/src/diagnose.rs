@@ -1,6 +1,7 @@
 //! The checks of `--test-memory` and `--check-system`.
 
 use eagle_core::process::Sender;
+use rustix::process::{Resource, getrlimit};
 use std::fs;
 use std::hint::black_box;
 use std::io;
@@ -123,7 +124,7 @@ pub fn check_system() -> Vec<Finding> {
         },
         Finding {
             name: "open-files-limit",
-            warning: open_files(&read("/proc/self/limits")),
+            warning: getrlimit(Resource::Nofile).maximum.and_then(open_files),
         },
         Finding {
             name: "THP",
@@ -160,14 +161,10 @@ fn clock_source(current: &str) -> Option<String> {
     })
 }
 
-fn open_files(limits: &str) -> Option<String> {
+fn open_files(hard: u64) -> Option<String> {
     const CLIENTS: u64 = 10_000;
     /// File descriptors that a server needs besides those of its clients.
     const RESERVED: u64 = 32;
-    let line = limits
-        .lines()
-        .find_map(|line| line.strip_prefix("Max open files"))?;
-    let hard: u64 = line.split_whitespace().nth(1)?.parse().ok()?;
     (hard < CLIENTS + RESERVED).then(|| {
         format!(
             "At most {hard} files may be open, too few for the default of {CLIENTS} clients. Raise the \
@@ -223,10 +220,8 @@ mod tests {
     fn bad_settings_are_named() {
         assert_eq!(clock_source("tsc\n"), None);
         assert!(clock_source("xen\n").unwrap().contains("'xen'"));
-        let limits = "Limit    Soft Limit  Hard Limit  Units\nMax open files            1024                 4096                 files\n";
-        assert!(open_files(limits).unwrap().contains("4096"));
-        assert_eq!(open_files(&limits.replace("4096", "65535")), None);
-        assert_eq!(open_files(""), None);
+        assert!(open_files(4096).unwrap().contains("4096"));
+        assert_eq!(open_files(65_535), None);
         assert_eq!(huge_pages("always [madvise] never"), None);
         assert!(huge_pages("[always] madvise never").is_some());
         let findings = [

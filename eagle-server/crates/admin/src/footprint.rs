@@ -7,8 +7,7 @@ use super::release::Release;
 use super::shrinkage::Shrinkage;
 use eagle_core::text::integer::parse_i64;
 use eagle_rdb::cursor::Cursor;
-use eagle_rdb::module_value::AnyValue;
-use eagle_rdb::reader::AnyKey;
+use eagle_rdb::reader::Key;
 use eagle_rdb::{DecodeError, Value, length, string};
 use std::ops::{Add, RangeInclusive};
 
@@ -51,21 +50,9 @@ pub struct Footprint {
 
 impl Footprint {
     /// `shrinkage` gets the bytes that compression would shrink.
-    pub fn of(key: &AnyKey<'_>, shrinkage: &mut Shrinkage) -> Footprint {
-        let mut of_value = |value: &Value<'_>| {
-            let plain = Footprint::of_value(value, key.encoded);
-            let (shrinking, not_shrinking) =
-                compressed(value, key.encoded, shrinkage).unwrap_or((0, plain.not_shrinking));
-            Footprint {
-                shrinking,
-                not_shrinking,
-                ..plain
-            }
-        };
+    pub fn of(key: &Key<'_>, shrinkage: &mut Shrinkage) -> Footprint {
         let value = match &key.value {
-            AnyValue::Redis(value) => of_value(value),
-            AnyValue::Produced(image, _) => of_value(&Value::Stream(image.clone())),
-            AnyValue::Module(value)
+            Value::Module(value)
                 if value.of.codec.name == "ReJSON-RL"
                     && COMPRESSED_COLLECTION_BYTES.contains(&value.bytes) =>
             {
@@ -77,7 +64,16 @@ impl Footprint {
                     ..data(allocated(value.bytes))
                 }
             }
-            AnyValue::Module(value) => data(allocated(value.bytes)),
+            value => {
+                let plain = Footprint::of_value(value, key.encoded);
+                let (shrinking, not_shrinking) =
+                    compressed(value, key.encoded, shrinkage).unwrap_or((0, plain.not_shrinking));
+                Footprint {
+                    shrinking,
+                    not_shrinking,
+                    ..plain
+                }
+            }
         };
         let expiry = key.expires_at_ms.map_or(0, |_| EXPIRY_BYTES);
         value + data(allocated(key.key.len() as u64)) + structure(KEY_BYTES + expiry)
@@ -87,6 +83,7 @@ impl Footprint {
         match value {
             Value::String(bytes) => data(allocated(bytes.len() as u64)),
             Value::PackedString(packed) => data(allocated(packed.len())),
+            Value::Module(value) => data(allocated(value.bytes)),
             Value::Hash(pairs) | Value::PackedHash(pairs) => {
                 let lens = pairs
                     .iter()
@@ -127,7 +124,7 @@ impl Footprint {
                 data(packed(elements.iter().map(|element| element.len()))) + structure(TABLE_BYTES)
             }
             Value::Array(array) => table(0, array.lengths().map(|len| len + size_of::<u64>()), 0),
-            Value::Stream(image) => {
+            Value::Stream(image, _) => {
                 let pendings: usize = image.groups.iter().map(|group| group.pendings.len()).sum();
                 let nodes = stream_nodes(encoded, |node| allocated(node.len() as u64))
                     .unwrap_or(encoded.len() as u64);
@@ -191,7 +188,7 @@ fn compressed(value: &Value<'_>, encoded: &[u8], shrinkage: &mut Shrinkage) -> O
             .chunks(16)
             .map(|some| shrinkage.add(some.iter().map(|element| &element[..]))))
         .sum(),
-        Value::Stream(image) => {
+        Value::Stream(image, _) => {
             let pendings: usize = image.groups.iter().map(|group| group.pendings.len()).sum();
             let nodes = stream_nodes(encoded, |node| shrinkage.add([node].into_iter())).ok()?;
             return Some((

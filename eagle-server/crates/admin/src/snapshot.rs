@@ -18,9 +18,9 @@ use eagle_persist::member_expiry;
 use eagle_persist::transfer::{AS_VALKEY, Length};
 use eagle_rdb::array::ARRAY;
 use eagle_rdb::module_type::ModuleType;
-use eagle_rdb::module_value::{AnyValue, ModuleValue};
+use eagle_rdb::module_value::ModuleValue;
 use eagle_rdb::read_error::{ReadError, unsupported_data};
-use eagle_rdb::reader::{AnyKey, AnyRecord, Reader};
+use eagle_rdb::reader::{Key, Reader, Record};
 use eagle_rdb::{Lack, Value, Versions};
 use sha2::{Digest, Sha256};
 use std::io::{self, Read, Write};
@@ -287,7 +287,7 @@ pub fn survey<'w>(
     let digest = input.hash.finalize();
     Ok(Contents {
         bytes: input.bytes,
-        sha256: digest.iter().map(|byte| format!("{byte:02x}")).collect(),
+        sha256: hex::encode(digest),
         ..contents
     })
 }
@@ -298,15 +298,15 @@ pub fn sift(
     bytes: u64,
     wanted: Wanted<'_>,
     tally: &Tally,
-    mut takes: impl FnMut(&AnyKey<'_>) -> io::Result<bool>,
+    mut takes: impl FnMut(&Key<'_>) -> io::Result<bool>,
 ) -> io::Result<Contents> {
     let mut surveyor = Surveyor::default();
-    let mut visit = |record: AnyRecord<'_>| match record {
-        AnyRecord::Key(key) if takes(&key)? => Ok(false),
+    let mut visit = |record: Record<'_>| match record {
+        Record::Key(key) if takes(&key)? => Ok(false),
         record => surveyor.take(record, wanted),
     };
     let mut reader = Reader::begin_of(Versions::Any, input, bytes, true).map_err(explained)?;
-    while let Some(is_key) = reader.next_any(&mut visit).map_err(explained)? {
+    while let Some(is_key) = reader.next(&mut visit).map_err(explained)? {
         tally.keys.fetch_add(is_key?.into(), Relaxed);
     }
     Ok(Contents {
@@ -346,10 +346,10 @@ struct Surveyor {
 
 impl Surveyor {
     /// Returns whether the record is a wanted key.
-    fn take(&mut self, record: AnyRecord<'_>, wanted: Wanted<'_>) -> io::Result<bool> {
+    fn take(&mut self, record: Record<'_>, wanted: Wanted<'_>) -> io::Result<bool> {
         let contents = &mut self.contents;
         match record {
-            AnyRecord::Key(key) if wanted.has(&key.key) => {
+            Record::Key(key) if wanted.has(&key.key) => {
                 contents.keys += 1;
                 contents.last_db = contents.last_db.max(key.db);
                 contents.value_bytes_max = contents.value_bytes_max.max(key.encoded.len() as u64);
@@ -359,35 +359,30 @@ impl Surveyor {
                 let memory = &mut contents.memory[usize::from(key_slot(&key.key))];
                 *memory = *memory + Footprint::of(&key, &mut self.shrinkage);
                 match &key.value {
-                    AnyValue::Module(value) => contents.note_module_value(&key.key, value),
-                    AnyValue::Redis(Value::Array(_)) => {
+                    Value::Module(value) => contents.note_module_value(&key.key, value),
+                    Value::Array(_) => {
                         contents.first_array.get_or_insert_with(|| key.key.to_vec());
                     }
-                    AnyValue::Redis(Value::TimedHash(fields))
-                        if fields.iter().any(|(_, _, at)| at.is_some()) =>
-                    {
+                    Value::TimedHash(fields) if fields.iter().any(|(_, _, at)| at.is_some()) => {
                         contents
                             .first_timed_hash
                             .get_or_insert_with(|| key.key.to_vec());
                     }
-                    AnyValue::Produced(_, producers) if producers.are_needed() => {
+                    Value::Stream(_, Some(producers)) if producers.are_needed() => {
                         contents
                             .first_produced
                             .get_or_insert_with(|| key.key.to_vec());
                     }
-                    AnyValue::Redis(_) | AnyValue::Produced(..) => {}
+                    _ => {}
                 }
-                let is_hash = matches!(
-                    key.value,
-                    AnyValue::Redis(Value::Hash(_) | Value::PackedHash(_))
-                );
+                let is_hash = matches!(key.value, Value::Hash(_) | Value::PackedHash(_));
                 self.last_key = Some((key.key.into_owned(), is_hash));
                 return Ok(true);
             }
-            AnyRecord::Key(_) | AnyRecord::Empty { .. } => self.last_key = None,
-            AnyRecord::Function(_) if wanted.pattern.is_some() => {}
-            AnyRecord::Function(code) => contents.functions.push(code.into_owned()),
-            AnyRecord::Note(name, member) if *name == *member_expiry::MEMBER => {
+            Record::Key(_) | Record::Empty { .. } => self.last_key = None,
+            Record::Function(_) if wanted.pattern.is_some() => {}
+            Record::Function(code) => contents.functions.push(code.into_owned()),
+            Record::Note(name, member) if *name == *member_expiry::MEMBER => {
                 match self.last_key.take() {
                     Some((key, true)) => {
                         contents.first_timed_hash.get_or_insert(key);
@@ -399,7 +394,7 @@ impl Surveyor {
                     None => {}
                 }
             }
-            AnyRecord::Note(name, value) if name.starts_with(b"repl-") => {
+            Record::Note(name, value) if name.starts_with(b"repl-") => {
                 let (position, text) = (&mut contents.position, String::from_utf8_lossy(&value));
                 match &name[..] {
                     b"repl-id" => position.history = text.into_owned(),
@@ -408,8 +403,8 @@ impl Surveyor {
                     _ => {}
                 }
             }
-            AnyRecord::Note(..) if wanted.pattern.is_some() => {}
-            AnyRecord::Note(name, value) => {
+            Record::Note(..) if wanted.pattern.is_some() => {}
+            Record::Note(name, value) => {
                 contents.indexes.take(&name, &value)?;
                 if let Some((db, _)) = contents.indexes.schemas.last() {
                     contents.last_db = contents.last_db.max(*db);

@@ -4,6 +4,8 @@
 //! path, which cleans up and reports the resulting state. Steps that must not be interrupted defer the signal.
 
 use super::outcome::{Failure, Progress, fail};
+use procfs::FromRead;
+use procfs::process::Status;
 use std::io::{self, BufRead, Read, Write};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -49,12 +51,7 @@ fn watch() -> io::Result<()> {
 /// Whether SIGHUP is ignored, as under nohup(1). Then this process continues without a terminal.
 fn ignores_hangup() -> bool {
     const HANGUP: u64 = 1;
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    status
-        .lines()
-        .find_map(|line| line.strip_prefix("SigIgn:"))
-        .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
-        .is_some_and(|mask| mask & HANGUP != 0)
+    Status::from_file("/proc/self/status").is_ok_and(|status| status.sigign & HANGUP != 0)
 }
 
 /// Ends the waits of all threads, as a signal does.

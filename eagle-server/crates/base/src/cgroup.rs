@@ -1,11 +1,10 @@
 //! The memory limit that cgroups impose on this process, in a container or a systemd unit.
 
+use eagle_core::process::cgroup::{Membership, counter};
 use std::path::Path;
 
 /// The file and field names of one cgroup version.
 struct Version {
-    /// The mount directory, relative to the cgroup root.
-    mount: &'static str,
     limits: &'static [&'static str],
     /// The field of `memory.stat` that has the lowest limit of all ancestor cgroups. A container has no other way to see that limit.
     inherited_limit: Option<&'static str>,
@@ -17,7 +16,6 @@ struct Version {
 }
 
 const FIRST: Version = Version {
-    mount: "memory",
     limits: &["memory.limit_in_bytes"],
     inherited_limit: Some("hierarchical_memory_limit"),
     held: &["total_rss", "total_shmem"],
@@ -25,7 +23,6 @@ const FIRST: Version = Version {
 };
 
 const SECOND: Version = Version {
-    mount: "",
     limits: &["memory.max", "memory.high"],
     inherited_limit: None,
     held: &["anon", "shmem", "kernel", "sock"],
@@ -37,39 +34,28 @@ const LIMIT_MAX: u64 = 1 << 62;
 
 /// The smallest amount of memory left in any cgroup of this process, in bytes; `None` if none has a limit.
 pub fn available_bytes() -> Option<u64> {
-    let membership = std::fs::read_to_string("/proc/self/cgroup").ok()?;
-    available_below(Path::new("/sys/fs/cgroup"), &membership)
+    least(&Membership::own()?, left_in)
 }
 
 /// The lowest memory limit among the cgroups of this process, in bytes.
 pub(crate) fn limit_bytes() -> Option<u64> {
-    let membership = std::fs::read_to_string("/proc/self/cgroup").ok()?;
-    least_below(Path::new("/sys/fs/cgroup"), &membership, limit_of)
+    least(&Membership::own()?, limit_of)
 }
 
-fn available_below(root: &Path, membership: &str) -> Option<u64> {
-    least_below(root, membership, left_in)
-}
-
-fn least_below(
-    root: &Path,
-    membership: &str,
-    figure: fn(&Path, &Version) -> Option<u64>,
-) -> Option<u64> {
-    let groups = membership.lines().filter_map(|line| {
-        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-        let version = match controllers {
-            "" => &SECOND,
-            _ if controllers.split(',').any(|name| name == "memory") => &FIRST,
-            _ => return None,
+/// The lowest figure among the cgroups and their ancestors.
+fn least(membership: &Membership, figure: fn(&Path, &Version) -> Option<u64>) -> Option<u64> {
+    let figures = membership.groups("memory").filter_map(|group| {
+        let version = if group.is_first_version {
+            &FIRST
+        } else {
+            &SECOND
         };
-        // Check the ancestors too: in a container the path may be the host's, while the container's own cgroup is
-        // mounted as the root.
-        let above = Path::new(path.trim_start_matches('/')).ancestors();
-        let folders = above.map(|group| root.join(version.mount).join(group));
-        folders.filter_map(|folder| figure(&folder, version)).min()
+        group
+            .folders()
+            .filter_map(|folder| figure(&folder, version))
+            .min()
     });
-    groups.min()
+    figures.min()
 }
 
 fn number_in(file: &Path) -> Option<u64> {
@@ -82,7 +68,7 @@ fn limit_of(folder: &Path, version: &Version) -> Option<u64> {
         .iter()
         .filter_map(|name| number_in(&folder.join(name)));
     let inherited = version.inherited_limit.and_then(|name| {
-        number_behind(
+        counter(
             &std::fs::read_to_string(folder.join("memory.stat")).ok()?,
             name,
         )
@@ -97,21 +83,12 @@ fn left_in(folder: &Path, version: &Version) -> Option<u64> {
     let number = |name: &str| number_in(&folder.join(name));
     let limit = limit_of(folder, version)?;
     let stat = std::fs::read_to_string(folder.join("memory.stat")).ok()?;
-    let held = version.held.iter().map(|name| number_behind(&stat, name));
+    let held = version.held.iter().map(|name| counter(&stat, name));
     let held: u64 = held
         .chain([version.held_by_kernel.and_then(number)])
         .flatten()
         .sum();
     Some(limit.saturating_sub(held))
-}
-
-/// The second word of the line whose first word is `name`.
-pub fn number_behind(text: &str, name: &str) -> Option<u64> {
-    text.lines().find_map(|line| {
-        let mut words = line.split_ascii_whitespace();
-        words.next().filter(|first| *first == name)?;
-        words.next()?.parse().ok()
-    })
 }
 
 #[cfg(test)]
@@ -125,7 +102,7 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, text).unwrap();
         }
-        available_below(root.path(), membership)
+        least(&Membership::below(root.path(), membership)?, left_in)
     }
 
     #[test]

@@ -115,7 +115,7 @@ pub fn with_room(payload: &[u8], value: &Value<'_>) -> Option<Vec<u8>> {
             .iter()
             .map(|(name, value, _)| string_bytes(name) + string_bytes(value) + NUMBER_BYTES)
             .sum(),
-        Value::Stream(image) => return stream_with_room(payload, image),
+        Value::Stream(image, _) => return stream_with_room(payload, image),
         _ => return None,
     };
     with_room_for(payload, elements)

@@ -9,7 +9,7 @@
 use super::DecodeError;
 
 /// A position in a byte slice.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Cursor<'a> {
     rest: &'a [u8],
     /// Bytes of the file after the slice, not read yet.

@@ -9,7 +9,7 @@ use std::fmt;
 use super::cursor::Cursor;
 use super::format::version_of;
 use super::module_type::ModuleType;
-use super::module_value::{self, AnyValue, ModuleValue};
+use super::module_value::{self, ModuleValue};
 use super::value::Value;
 use super::{DecodeError, Format, VERSION, VERSION_VALKEY, Versions, crc64, length, module};
 
@@ -54,8 +54,14 @@ pub fn read_of(versions: Versions, payload: &[u8]) -> Result<Value<'_>, DumpErro
 ///
 /// Decodes like Redis: bytes after the value are ignored, and a value that is too short continues into the trailer.
 pub fn read_unchecked(payload: &[u8]) -> Result<Value<'_>, DumpError> {
-    let (kind, mut cursor) = known_kind(payload)?;
-    Value::read_as(kind, &mut cursor).map_err(DumpError::Value)
+    let value = match module_value_in(payload) {
+        Some((_, value)) => ModuleValue::read(&mut Cursor::new(&value[1..])).map(Value::Module),
+        None => {
+            let (kind, mut cursor) = known_kind(payload)?;
+            Value::read_as(kind, &mut cursor)
+        }
+    };
+    value.map_err(DumpError::Value)
 }
 
 /// The type byte of a payload, and a cursor after it.
@@ -69,19 +75,6 @@ fn known_kind(payload: &[u8]) -> Result<(u8, Cursor<'_>), DumpError> {
         return Err(DumpError::Value(DecodeError::UnsupportedType(kind)));
     }
     Ok((kind, cursor))
-}
-
-/// Like [`read_unchecked`], but also decodes the values of registered module types, and the producers of streams.
-pub fn read_any_unchecked(payload: &[u8]) -> Result<AnyValue<'_>, DumpError> {
-    match module_value_in(payload) {
-        Some((_, value)) => ModuleValue::read(&mut Cursor::new(&value[1..]))
-            .map(AnyValue::Module)
-            .map_err(DumpError::Value),
-        None => {
-            let (kind, mut cursor) = known_kind(payload)?;
-            AnyValue::read_as(kind, &mut cursor).map_err(DumpError::Value)
-        }
-    }
 }
 
 /// If the value in a payload is of a registered module type: that type, and the payload from the type byte on.

@@ -193,7 +193,11 @@ pub fn store_value(
             };
             view.make_string(db, key, &[], packed.len(), ttl, &mut part)
         }
-        Value::Stream(image) => view.set_stream(db, key, image, ttl),
+        Value::Stream(image, None) => view.set_stream(db, key, image, ttl),
+        Value::Stream(image, Some(producers)) => {
+            view.set_stream_with_producers(db, key, image, producers, ttl)
+        }
+        Value::Module(value) => value.store(view, db, key, ttl),
         Value::Array(image) => image.store(view, db, key, ttl),
         Value::Zset(members) => view.set_zset(db, key, &by_ref(members), ttl),
         Value::PackedZset(members) => view.set_packed_zset(db, key, &by_ref(members), ttl),

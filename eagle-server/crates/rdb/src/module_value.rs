@@ -4,55 +4,15 @@
 //! type byte 7 . module type ID . fields . 0
 //! ```
 
-use eagle_core::store::{ProducersImage, StoreError, StreamImage, Ttl, View};
+use eagle_core::store::{StoreError, Ttl, View};
 
 use super::cursor::Cursor;
 use super::module_fields::{Field, FieldWriter, LoadFault, Loader, ReadPart, Source, StorePiece};
 use super::module_type::{Budget, ModuleType};
-use super::value::{STREAM_4, STREAM_5, read_later_stream};
-use super::{Compression, DecodeError, Value, keyspace, length, module};
-
-/// A decoded value of any type.
-#[derive(Debug)]
-pub enum AnyValue<'a> {
-    Redis(Value<'a>),
-    /// A stream with idempotent producers, for which [`Value`] has no place.
-    Produced(StreamImage, ProducersImage),
-    Module(ModuleValue<'a>),
-}
-
-impl<'a> AnyValue<'a> {
-    /// Like [`Value::read_as`], but a stream keeps its producers.
-    pub(super) fn read_as(kind: u8, cursor: &mut Cursor<'a>) -> Result<AnyValue<'a>, DecodeError> {
-        if !matches!(kind, STREAM_4 | STREAM_5) {
-            return Value::read_as(kind, cursor).map(AnyValue::Redis);
-        }
-        Ok(match read_later_stream(kind, cursor)? {
-            (image, Some(producers)) => AnyValue::Produced(image, producers),
-            (image, None) => AnyValue::Redis(Value::Stream(image)),
-        })
-    }
-
-    /// Stores the value at `key`, replacing whatever the key holds.
-    pub fn store(
-        &self,
-        view: &mut View<'_>,
-        db: u8,
-        key: &[u8],
-        ttl: Ttl,
-    ) -> Result<(), StoreError> {
-        match self {
-            AnyValue::Redis(value) => keyspace::store_value(view, db, key, value, ttl),
-            AnyValue::Produced(image, producers) => {
-                view.set_stream_with_producers(db, key, image, producers, ttl)
-            }
-            AnyValue::Module(value) => value.store(view, db, key, ttl),
-        }
-    }
-}
+use super::{Compression, DecodeError, length, module};
 
 /// A module value that its type has checked. It is decoded again when it is stored.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ModuleValue<'a> {
     pub of: &'static ModuleType,
     /// The size of its fields when they are decoded.
@@ -60,6 +20,12 @@ pub struct ModuleValue<'a> {
     version: u16,
     fields: Cursor<'a>,
     links: Vec<Link>,
+}
+
+impl PartialEq for ModuleValue<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        (self.of.id, self.version, &self.fields) == (other.of.id, other.version, &other.fields)
+    }
 }
 
 /// The number of a field that names another key, counted from 1, and that name.
@@ -140,7 +106,13 @@ impl<'a> ModuleValue<'a> {
         value
     }
 
-    fn store(&self, view: &mut View<'_>, db: u8, key: &[u8], ttl: Ttl) -> Result<(), StoreError> {
+    pub(super) fn store(
+        &self,
+        view: &mut View<'_>,
+        db: u8,
+        key: &[u8],
+        ttl: Ttl,
+    ) -> Result<(), StoreError> {
         let ttl_at = match ttl {
             Ttl::At(at_ms) => Some(at_ms),
             Ttl::Keep => view.find(db, key).and_then(|entry| entry.ttl_at()),

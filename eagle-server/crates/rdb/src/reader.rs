@@ -5,7 +5,7 @@ use std::io::Read;
 
 use super::cursor::{Cursor, TOO_LARGE};
 use super::module_type::ModuleType;
-use super::module_value::{AnyValue, ModuleValue};
+use super::module_value::ModuleValue;
 use super::read_error::{self, FileAuthor, ReadError};
 use super::template::{self, Template, Templates};
 use super::timed_hash::HASH_TIMED_VALKEY;
@@ -60,59 +60,11 @@ pub struct Key<'a> {
     pub encoded: &'a [u8],
 }
 
-/// Like [`Record`], but a key may be of a registered module type.
-#[derive(Debug)]
-pub enum AnyRecord<'a> {
-    Note(Cow<'a, [u8]>, Cow<'a, [u8]>),
-    Function(Cow<'a, [u8]>),
-    Key(AnyKey<'a>),
-    Empty { db: u64, key: Cow<'a, [u8]> },
-}
-
-/// Like [`Key`], but the value may be of a registered module type.
-#[derive(Debug)]
-pub struct AnyKey<'a> {
-    pub db: u64,
-    pub key: Cow<'a, [u8]>,
-    pub expires_at_ms: Option<u64>,
-    pub last_use: Use,
-    pub value: AnyValue<'a>,
-    pub kind: u8,
-    pub encoded: &'a [u8],
-}
-
-impl<'a> AnyRecord<'a> {
-    /// Converts a record that was not read with [`Mode::Any`], and so has no module value.
-    #[inline]
-    fn into_record(self) -> Record<'a> {
-        match self {
-            AnyRecord::Note(name, value) => Record::Note(name, value),
-            AnyRecord::Function(code) => Record::Function(code),
-            AnyRecord::Empty { db, key } => Record::Empty { db, key },
-            AnyRecord::Key(any) => Record::Key(Key {
-                db: any.db,
-                key: any.key,
-                expires_at_ms: any.expires_at_ms,
-                last_use: any.last_use,
-                value: match any.value {
-                    AnyValue::Redis(value) => value,
-                    AnyValue::Produced(image, _) => Value::Stream(image),
-                    AnyValue::Module(_) => unreachable!("this mode decodes no module values"),
-                },
-                kind: any.kind,
-                encoded: any.encoded,
-            }),
-        }
-    }
-}
-
 /// Which values the reader decodes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {
-    /// All values of Redis's own types. Module values are refused.
-    Redis,
     /// All values, also those of registered module types.
-    Any,
+    Whole,
     /// Small values of Redis's own types. The reader stops before large values and those of registered module types.
     Small,
 }
@@ -213,23 +165,7 @@ impl<R: Read> Reader<R> {
 
     /// Passes the next record to `take`. `None` after the last one, if the checksum is right.
     pub fn next<T>(&mut self, take: impl FnOnce(Record<'_>) -> T) -> Result<Option<T>, ReadError> {
-        self.next_whole(Mode::Redis, |record| take(record.into_record()))
-    }
-
-    /// Like [`Reader::next`], but also decodes the values of registered module types.
-    pub fn next_any<T>(
-        &mut self,
-        take: impl FnOnce(AnyRecord<'_>) -> T,
-    ) -> Result<Option<T>, ReadError> {
-        self.next_whole(Mode::Any, take)
-    }
-
-    fn next_whole<T>(
-        &mut self,
-        mode: Mode,
-        take: impl FnOnce(AnyRecord<'_>) -> T,
-    ) -> Result<Option<T>, ReadError> {
-        Ok(match self.next_of(mode, take)? {
+        Ok(match self.next_of(Mode::Whole, take)? {
             Next::Taken(taken) => Some(taken),
             Next::End => None,
             Next::Large(_) => unreachable!("all values are read whole"),
@@ -242,13 +178,13 @@ impl<R: Read> Reader<R> {
         &mut self,
         take: impl FnOnce(Record<'_>) -> T,
     ) -> Result<Next<T>, ReadError> {
-        self.next_of(Mode::Small, |record| take(record.into_record()))
+        self.next_of(Mode::Small, take)
     }
 
     fn next_of<T>(
         &mut self,
         mode: Mode,
-        take: impl FnOnce(AnyRecord<'_>) -> T,
+        take: impl FnOnce(Record<'_>) -> T,
     ) -> Result<Next<T>, ReadError> {
         loop {
             let bytes = &self.window[self.passed..];
@@ -262,7 +198,7 @@ impl<R: Read> Reader<R> {
             let at = self.window_at + self.passed as u64;
             match parsed {
                 Ok(Parsed::Record(record)) => {
-                    if let AnyRecord::Note(note, value) = &record {
+                    if let Record::Note(note, value) = &record {
                         self.writer.learn(note, value);
                     }
                     let taken = take(record);
@@ -273,12 +209,12 @@ impl<R: Read> Reader<R> {
                 Ok(Parsed::Templated(key)) => {
                     let plain = &mut self.plain_hash;
                     plain.clear();
-                    if let AnyValue::Redis(Value::Hash(pairs)) = &key.value {
+                    if let Value::Hash(pairs) = &key.value {
                         let pairs = pairs.iter().map(|(name, value)| (&name[..], &value[..]));
                         value::write_hash(plain, pairs, HashForm::Table, Compression::Off);
                     }
                     let (kind, encoded) = (plain[0], &plain[1..]);
-                    let taken = take(AnyRecord::Key(AnyKey {
+                    let taken = take(Record::Key(Key {
                         kind,
                         encoded,
                         ..key
@@ -292,7 +228,7 @@ impl<R: Read> Reader<R> {
                     self.pass(len);
                 }
                 Ok(Parsed::Search((name, value))) => {
-                    let taken = take(AnyRecord::Note(name.into(), value));
+                    let taken = take(Record::Note(name.into(), value));
                     self.is_in_search_record = search_record::goes_on(name);
                     self.pass(len);
                     return Ok(Next::Taken(taken));
@@ -423,11 +359,11 @@ impl<R: Read> Reader<R> {
 }
 
 enum Parsed<'a> {
-    Record(AnyRecord<'a>),
+    Record(Record<'a>),
     Large(LargeKey),
     Template(Template),
     /// A hash with a template. Its `encoded` is not set.
-    Templated(AnyKey<'a>),
+    Templated(Key<'a>),
     Search(search_record::Note<'a>),
     /// A record that can be ignored.
     Hint,
@@ -488,12 +424,12 @@ fn parse<'a>(
                 let (name, value) = (string::read(cursor)?, string::read(cursor)?);
                 // KeyDB writes a note for each key, after its expiry.
                 if expires_at_ms.is_none() && last_use == Use::Unknown {
-                    return Ok(Parsed::Record(AnyRecord::Note(name, value)));
+                    return Ok(Parsed::Record(Record::Note(name, value)));
                 }
             }
             function::OPCODE => {
                 *cursor = behind_opcode;
-                return Ok(Parsed::Record(AnyRecord::Function(string::read(cursor)?)));
+                return Ok(Parsed::Record(Record::Function(string::read(cursor)?)));
             }
             function::OPCODE_OLD => {
                 return Ok(Parsed::Function(
@@ -538,12 +474,12 @@ fn parse<'a>(
             }
             kind @ template::PACKED..=template::PLAIN_BY_ID => {
                 *cursor = behind_opcode;
-                return Ok(Parsed::Templated(AnyKey {
+                return Ok(Parsed::Templated(Key {
                     db: *db,
                     key: string::read(cursor)?,
                     expires_at_ms,
                     last_use,
-                    value: AnyValue::Redis(Value::Hash(templates.read_hash(kind, cursor)?)),
+                    value: Value::Hash(templates.read_hash(kind, cursor)?),
                     kind,
                     encoded: &[],
                 }));
@@ -577,14 +513,14 @@ fn parse_key_name<'a>(cursor: &mut Cursor<'a>) -> Result<Cow<'a, [u8]>, DecodeEr
 pub const IMPORT_NOTE: &[u8] = b"slot-import";
 
 /// Reads the name of an import, and its ranges of slots.
-fn parse_import<'a>(cursor: &mut Cursor<'a>) -> Result<AnyRecord<'a>, DecodeError> {
+fn parse_import<'a>(cursor: &mut Cursor<'a>) -> Result<Record<'a>, DecodeError> {
     let mut value = string::read(cursor)?.into_owned();
     value.push(b' ');
     for _ in 0..length::read_count(cursor, 2)? {
         let (first, last) = (length::read_plain(cursor)?, length::read_plain(cursor)?);
         value.extend_from_slice(format!("{first}-{last}+").as_bytes());
     }
-    Ok(AnyRecord::Note(IMPORT_NOTE.into(), value.into()))
+    Ok(Record::Note(IMPORT_NOTE.into(), value.into()))
 }
 
 /// Reads a key and its value, which follow the type byte `kind`.
@@ -606,24 +542,25 @@ fn parse_key<'a>(
         let id = length::read_plain(&mut cursor.clone())?;
         let is_registered = kind == module::VALUE && ModuleType::reading(id).is_some();
         match mode {
-            Mode::Any if is_registered => ModuleValue::read(cursor).map(AnyValue::Module),
+            Mode::Whole if is_registered => ModuleValue::read(cursor).map(Value::Module),
             // Read in pieces, the value is decoded only once.
             Mode::Small if is_registered => Err(TOO_LARGE),
             _ => return Ok(Parsed::Module(id, Some(key))),
         }
     } else {
         match stream::Form::of(kind) {
-            Some(form) => stream::read_counting(cursor, form)
-                .map(|image| AnyValue::Redis(Value::Stream(image))),
-            None => match AnyValue::read_as(kind, cursor) {
-                // A `Record` has no place for the producers.
-                Ok(AnyValue::Produced(..)) if mode == Mode::Small => Err(TOO_LARGE),
+            Some(form) => {
+                stream::read_counting(cursor, form).map(|image| Value::Stream(image, None))
+            }
+            None => match Value::read_as(kind, cursor) {
+                // Only the reader of pieces loads producers.
+                Ok(Value::Stream(_, Some(_))) if mode == Mode::Small => Err(TOO_LARGE),
                 read => read,
             },
         }
     };
     match value {
-        Ok(value) => Ok(Parsed::Record(AnyRecord::Key(AnyKey {
+        Ok(value) => Ok(Parsed::Record(Record::Key(Key {
             db,
             key,
             expires_at_ms,
@@ -647,7 +584,7 @@ fn parse_key<'a>(
                 kind,
             }))
         }
-        Err(DecodeError::EmptyCollection) => Ok(Parsed::Record(AnyRecord::Empty { db, key })),
+        Err(DecodeError::EmptyCollection) => Ok(Parsed::Record(Record::Empty { db, key })),
         Err(DecodeError::UnsupportedType(kind)) => Ok(Parsed::Unknown(kind, None)),
         Err(error) => Err(error),
     }

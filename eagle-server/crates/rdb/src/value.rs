@@ -35,6 +35,7 @@ use super::array::{self, ARRAY, ArrayImage};
 use super::cursor::Cursor;
 use super::element::Element;
 use super::list::{self, LIST, LIST_QUICKLIST, LIST_QUICKLIST_2, LIST_ZIPLIST};
+use super::module_value::ModuleValue;
 use super::packed_string::PackedString;
 use super::pieces::{Budget, StreamPosition};
 use super::string::{self, Compression, Whole};
@@ -81,12 +82,15 @@ pub enum Value<'a> {
     List(Vec<Cow<'a, [u8]>>),
     /// At least one member, none twice, in the order of the input.
     Set(Vec<Cow<'a, [u8]>>),
-    Stream(StreamImage),
+    /// A stream, with its idempotent producers if it has any.
+    Stream(StreamImage, Option<ProducersImage>),
     Array(ArrayImage<'a>),
     /// At least one member, none twice, in the order of the input.
     Zset(Vec<zset::Scored<'a>>),
     /// A sorted set that was in a packed encoding.
     PackedZset(Vec<zset::Scored<'a>>),
+    /// A value of a registered module type.
+    Module(ModuleValue<'a>),
 }
 
 /// The largest hash that is written packed (directives `hash-max-listpack-entries` and `hash-max-listpack-value`).
@@ -197,11 +201,10 @@ impl<'a> Value<'a> {
                     .map(Value::PackedZset)
             }
             ARRAY => array::read(cursor).map(Value::Array),
-            STREAM_4 | STREAM_5 => {
-                read_later_stream(kind, cursor).map(|(image, _)| Value::Stream(image))
-            }
+            STREAM_4 | STREAM_5 => read_later_stream(kind, cursor)
+                .map(|(image, producers)| Value::Stream(image, producers)),
             other => match stream::Form::of(other) {
-                Some(form) => stream::read(cursor, form).map(Value::Stream),
+                Some(form) => stream::read(cursor, form).map(|image| Value::Stream(image, None)),
                 None => Err(DecodeError::UnsupportedType(other)),
             },
         }

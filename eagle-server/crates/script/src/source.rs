@@ -193,14 +193,9 @@ impl Sources {
 
 /// The SHA1 of a text, in hex digits.
 pub fn sha1_hex(text: &[u8]) -> Sha {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let digest = Sha1::digest(text);
-    let mut hex = [0; 40];
-    for (pair, byte) in hex.chunks_exact_mut(2).zip(digest.iter()) {
-        pair[0] = DIGITS[usize::from(byte >> 4)];
-        pair[1] = DIGITS[usize::from(byte & 15)];
-    }
-    hex
+    let mut digits = [0; 40];
+    hex::encode_to_slice(Sha1::digest(text), &mut digits).expect("a SHA1 has 20 bytes");
+    digits
 }
 
 /// The SHA1 in lower case; `None` if it has the wrong length.

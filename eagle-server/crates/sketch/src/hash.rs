@@ -1,4 +1,4 @@
-//! Austin Appleby's MurmurHash2 and MurmurHash64A, which fix the places of items in the values of Redis's module.
+//! Austin Appleby's MurmurHash2, which fixes the places of items in the values of Redis's module.
 
 pub(crate) fn murmur_32(bytes: &[u8], seed: u32) -> u32 {
     eagle_budget::spend_bytes(bytes.len());
@@ -14,22 +14,6 @@ pub(crate) fn murmur_32(bytes: &[u8], seed: u32) -> u32 {
     }
     hash = (hash ^ (hash >> 13)).wrapping_mul(M);
     hash ^ (hash >> 15)
-}
-
-pub(crate) const M_64: u64 = 0xc6a4_a793_5bd1_e995;
-
-pub(crate) fn murmur_64(bytes: &[u8], seed: u64) -> u64 {
-    let (words, tail) = bytes.as_chunks::<8>();
-    let mut hash = seed ^ (bytes.len() as u64).wrapping_mul(M_64);
-    for word in words {
-        let word = u64::from_le_bytes(*word).wrapping_mul(M_64);
-        hash = (hash ^ (word ^ (word >> 47)).wrapping_mul(M_64)).wrapping_mul(M_64);
-    }
-    if !tail.is_empty() {
-        hash = (hash ^ little_endian(tail)).wrapping_mul(M_64);
-    }
-    hash = (hash ^ (hash >> 47)).wrapping_mul(M_64);
-    hash ^ (hash >> 47)
 }
 
 /// The number that up to eight bytes stand for.

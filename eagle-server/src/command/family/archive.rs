@@ -76,7 +76,7 @@ fn read(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     {
         return Err(CommandError::new("TRYAGAIN A command is still running"));
     }
-    let identity = node.history.identity();
+    let identity = node.replication.history.identity();
     let offset = asked.unwrap_or_else(|| node.keyspace.ring_head());
     if asked.is_none() {
         node.archiving().marks.repeat();
@@ -85,7 +85,7 @@ fn read(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         node.mark_idle_stream(Duration::ZERO);
     }
     let bytes = backlog(node, &mut cx.session.backlog_reader, offset, count);
-    if node.history.identity() != identity || !node.keeps_stream() {
+    if node.replication.history.identity() != identity || !node.keeps_stream() {
         return Err(CommandError::new("TRYAGAIN The stream has changed"));
     }
     cx.out.array(3);

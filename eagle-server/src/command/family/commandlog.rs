@@ -35,11 +35,11 @@ const COMMANDLOG: Command = Command::new(
 /// The log that the next argument names.
 fn log<'n>(node: &'n Node, args: &mut Args<'_>) -> Result<&'n Slowlog, CommandError> {
     if args.accept("SLOW") {
-        Ok(&node.slowlog)
+        Ok(&node.stats.slowlog)
     } else if args.accept("LARGE-REQUEST") {
-        Ok(&node.large_requests)
+        Ok(&node.stats.large_requests)
     } else if args.accept("LARGE-REPLY") {
-        Ok(&node.large_replies)
+        Ok(&node.stats.large_replies)
     } else {
         Err(CommandError::new(
             "ERR type should be one of the following: slow, large-request, large-reply",

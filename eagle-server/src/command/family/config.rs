@@ -110,17 +110,20 @@ fn set(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let pairs: Vec<(&[u8], &[u8])> = pairs.iter().map(|[name, value]| (*name, *value)).collect();
     let caller = Caller {
         may_set_protected: may_set_protected(cx),
-        is_loading: cx.node.loading.current().is_some(),
+        is_loading: cx.node.files.loading.current().is_some(),
     };
     let session = &*cx.session;
-    let may_wait = session.origin().may_wait() && !(session.in_exec || session.in_script);
+    let may_wait = session.origin.may_wait() && !(session.in_exec || session.in_script);
     match cx.node.config.set_many(&pairs, caller) {
         Ok(()) => {
             let is_set = |wanted: &[u8]| pairs.iter().any(|it| it.0.eq_ignore_ascii_case(wanted));
             if is_set(b"requirepass") {
                 sharing::note_password(cx.node);
             }
-            if cx.session.in_exec && is_set(b"appendonly") && cx.node.append_log.is_rewriting() {
+            if cx.session.in_exec
+                && is_set(b"appendonly")
+                && cx.node.files.append_log.is_rewriting()
+            {
                 tracing::warn!(
                     "AOF was enabled during a transaction. An AOF background was scheduled to start when possible."
                 );
@@ -151,7 +154,7 @@ fn set(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 }
 
 fn is_told_of_loading(cx: &Context<'_>) -> bool {
-    cx.node.loading.is_shown() || cx.node.loading.is_aside()
+    cx.node.files.loading.is_shown() || cx.node.files.loading.is_aside()
 }
 
 fn may_set_protected(cx: &Context<'_>) -> bool {
@@ -179,28 +182,29 @@ const RESETSTAT: Command = admin(
 );
 
 fn reset_statistics(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    cx.node.stats.reset();
-    cx.node.errors.reset();
-    cx.node.acl.log.reset_counts();
+    cx.node.stats.workers.reset();
+    cx.node.stats.errors.reset();
+    cx.node.clients.acl.log.reset_counts();
     cx.node
         .clients
+        .registry
         .output_limit_disconnections
         .store(0, Ordering::Relaxed);
-    cx.node.health.replicas.lock().forget();
-    cx.node.defrag.reset();
+    cx.node.stats.health.replicas.lock().forget();
+    cx.node.stats.defrag.reset();
     cx.node.keyspace.reset_expired();
-    cx.node.rates.reset();
-    cx.node.lazyfreed.reset();
+    cx.node.stats.rates.reset();
+    cx.node.stats.lazyfreed.reset();
     cx.node.scripts.sources.reset_evicted();
-    cx.node.slot_stats.reset(|_| true);
+    cx.node.stats.slot_stats.reset(|_| true);
     if let Some(cluster) = &cx.node.cluster {
         cluster.act(|state, _| state.reset_counters());
     }
-    cx.node.used_peak.reset();
-    cx.node.services().later_counts.reset();
-    cx.node.replicas.reset_counts();
-    cx.node.saving.reset_count();
-    cx.node.append_log.reset_counts();
+    cx.node.stats.used_peak.reset();
+    cx.node.stats.later_counts.reset();
+    cx.node.replication.replicas.reset_counts();
+    cx.node.files.saving.reset_count();
+    cx.node.files.append_log.reset_counts();
     cx.reply_ok()
 }
 
@@ -240,6 +244,6 @@ fn rewrite(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
 
 /// Writes the present settings to the configuration file; with `forces_all`, defaults too. `None` if there is no file.
 pub(super) fn rewrite_file(cx: &Context<'_>, forces_all: bool) -> Option<io::Result<()>> {
-    let file = cx.node.config_file.as_ref()?;
+    let file = cx.node.process.config_file.as_ref()?;
     Some(sharing::rewrite(cx.node, file, forces_all, true))
 }

@@ -179,7 +179,7 @@ fn auth(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if args.len() > 2 {
         return Err(errors::SYNTAX);
     }
-    if args.len() == 1 && cx.node.acl.default_user().user().is_nopass() {
+    if args.len() == 1 && cx.node.clients.acl.default_user().user().is_nopass() {
         return Err(NO_PASSWORD);
     }
     let user = if args.len() == 2 {
@@ -198,7 +198,7 @@ fn authenticate(
     name: &[u8],
     password: &[u8],
 ) -> Result<(), CommandError> {
-    let Some(user) = cx.node.acl.authenticate(name, password) else {
+    let Some(user) = cx.node.clients.acl.authenticate(name, password) else {
         permission::note_failed_login(cx.node, cx.session, name, command, cx.now_ms);
         return Err(WRONG_PASSWORD);
     };
@@ -209,7 +209,7 @@ fn authenticate(
     // The subscriptions are the new user's from now on. As after ACL SETUSER, a client ends if it may not hear them.
     let client = &cx.session.info;
     if client.subscriptions.any() && is_hearing_too_much(client, &user.user()) {
-        cx.node.broker.leave(client);
+        cx.node.clients.broker.leave(client);
         cx.session.closing = true;
     }
     Ok(())
@@ -265,7 +265,8 @@ fn hello(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         "standalone"
     });
     cx.out.bulk("role");
-    let is_replica = cx.node.following.is_replica() || with_primary(cx, |_| ()).is_some();
+    let is_replica =
+        cx.node.replication.following.is_replica() || with_primary(cx, |_| ()).is_some();
     cx.out.bulk(if is_replica {
         "replica"
     } else {
@@ -367,7 +368,7 @@ fn reset(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         return Err(CommandError::new("ERR can only reset normal connections"));
     }
     cx.session
-        .discard(&cx.node.watch, cx.node.keyspace.watchers());
+        .discard(&cx.node.clients.watch, cx.node.keyspace.watchers());
     cx.node.forget_listener(&cx.session.info);
     // Behind the reply the client expects no message. Without replies so far, little was expected.
     cx.out.set_bytes_max(usize::MAX);
@@ -382,7 +383,7 @@ fn reset(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     session.change_fieldsets(std::mem::take);
     session.knows_cluster.set(false);
     (session.routing, session.lossless) = (None, None);
-    session.log_out(cx.node.acl.default_user());
+    session.log_out(cx.node.clients.acl.default_user());
     session.enter_namespace(&cx.config);
     session.info.set_name("");
     session.info.set_protocol(Protocol::Resp2);

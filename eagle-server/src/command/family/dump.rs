@@ -14,17 +14,20 @@ use crate::command::request::spec::{
 };
 use crate::command::run::bulk::{self, Author, Changed};
 use crate::command::service::{foreign_keys, pool_file, saving};
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
 use bytes::Bytes;
+use eagle_base::clock::unix_ms;
 use eagle_base::config::Config;
 use eagle_base::config::special::EventClasses;
 use eagle_base::propagation::Stream;
 use eagle_budget::Limits;
 use eagle_core::resp::Writer;
 use eagle_core::store::{Access, KeyInfo, Ttl, View, Worker, key_slot};
+use eagle_rdb::Value;
 use eagle_rdb::dump::{self, DumpError};
+use eagle_rdb::keyspace::store_value;
 use eagle_rdb::module_type::ModuleType;
-use eagle_rdb::module_value::{self, AnyValue};
+use eagle_rdb::module_value;
 use eagle_rdb::{Compression, DecodeError, Format, VERSION, convert, keyspace};
 use smallvec::SmallVec;
 use std::sync::atomic::Ordering;
@@ -177,6 +180,7 @@ pub(super) fn replicate_copy(
         let oldest = cx.config.replication.repl_oldest_redis;
         let mut recipients = cx
             .node
+            .replication
             .replicas
             .releases
             .redis_recipients(oldest)
@@ -304,11 +308,11 @@ fn restore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let old = type_at(&cx.view, db, key);
     cx.view
         .compress_strings(cx.node.compresses_restored(payload.len()));
-    let stored = value.store(&mut cx.view, db, key, expiry);
+    let stored = store_value(&mut cx.view, db, key, &value, expiry);
     cx.view.compress_strings(false);
     stored?;
     // A module value does replace the key by a new one, which the view reports by itself.
-    if old.is_some() && !matches!(value, AnyValue::Module(_)) {
+    if old.is_some() && !matches!(value, Value::Module(_)) {
         // In Redis, the key was deleted and created again.
         cx.view.note_readied(db, key);
         cx.notify(EventClasses::NEW_KEY, "new", key);
@@ -336,20 +340,16 @@ const BUSY_KEY: CommandError = CommandError::new("BUSYKEY Target key name alread
 ///
 /// A payload `from_primary` may have any version, and zero in place of its checksum. Redis sends those while it moves slots,
 /// and for HIMPORT.
-fn read<'p>(
-    node: &Node,
-    payload: &'p [u8],
-    from_primary: bool,
-) -> Result<AnyValue<'p>, CommandError> {
+fn read<'p>(node: &Node, payload: &'p [u8], from_primary: bool) -> Result<Value<'p>, CommandError> {
     let versions = match from_primary {
         true => eagle_rdb::Versions::Any,
         false => saving::versions(&node.config.load()),
     };
     let has_no_checksum = from_primary && payload.ends_with(&[0; 8]);
-    let value = if has_no_checksum || node.forged_payloads.load(Ordering::Relaxed) {
-        dump::read_any_unchecked(payload)
+    let value = if has_no_checksum || node.process.debug.forged_payloads.load(Ordering::Relaxed) {
+        dump::read_unchecked(payload)
     } else {
-        dump::open_of(versions, payload).and_then(|_| dump::read_any_unchecked(payload))
+        dump::open_of(versions, payload).and_then(|_| dump::read_unchecked(payload))
     };
     value
         .map(without_expired_messages)
@@ -375,8 +375,8 @@ fn read<'p>(
 }
 
 /// Drops the messages of idempotent producers that have expired, as they would keep a stream from moving to an older server.
-fn without_expired_messages(mut value: AnyValue<'_>) -> AnyValue<'_> {
-    if let AnyValue::Produced(_, producers) = &mut value {
+fn without_expired_messages(mut value: Value<'_>) -> Value<'_> {
+    if let Value::Stream(_, Some(producers)) = &mut value {
         let duration_ms = 1000 * u64::from(producers.retention.duration_s);
         let last_expired_ms = unix_ms().saturating_sub(duration_ms);
         producers
@@ -402,23 +402,19 @@ impl Effect {
     fn of(
         node: &Node,
         payload: &[u8],
-        value: &AnyValue<'_>,
+        value: &Value<'_>,
         expiry: Ttl,
         options: &RestoreOptions,
     ) -> Effect {
-        let has_replicas = node.replicas.follow();
+        let has_replicas = node.replication.replicas.follow();
         Effect {
             at_ms: match expiry {
                 Ttl::At(at_ms) if !options.absolute => Some(at_ms.to_string()),
                 _ => None,
             },
-            payload: match value {
-                AnyValue::Redis(value) if has_replicas => convert::with_room(payload, value),
-                AnyValue::Produced(image, _) if has_replicas => {
-                    convert::stream_with_room(payload, image)
-                }
-                _ => None,
-            },
+            payload: has_replicas
+                .then(|| convert::with_room(payload, value))
+                .flatten(),
         }
     }
 
@@ -511,7 +507,7 @@ impl Restoration {
         view: &mut View<'_>,
         stream: &mut Stream,
         notices: &mut Vec<Notice>,
-        value: &AnyValue<'_>,
+        value: &Value<'_>,
     ) -> Result<(), CommandError> {
         let (db, key, now_ms) = (self.db, &self.words[1][..], unix_ms());
         bulk::check_slot(node, key_slot(key), self.asking)?;
@@ -546,7 +542,7 @@ impl Restoration {
             count_past_value(node);
             return Ok(());
         }
-        value.store(view, db, key, expiry)?;
+        store_value(view, db, key, value, expiry)?;
         if replaces {
             // In Redis, the key was deleted and created again.
             view.note_readied(db, key);

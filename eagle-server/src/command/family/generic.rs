@@ -422,9 +422,7 @@ fn randomkey(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
             cx.again = Some(Again::WithAll);
             Ok(Flow::Done)
         }
-        None if cx.config.dialect().randomkey_names_kept_key
-            && cx.node.keeps_expired(cx.now_ms) =>
-        {
+        None if cx.config.dialect().randomkey_names_kept_key && cx.node.keeps_expired() => {
             // All keys have expired and may not be deleted now. DBSIZE counts them, so one of them is named.
             let now_ms = cx.view.set_now_ms(0);
             let kept = cx.view.random_key(cx.db(), &mut rand::random::<u64>);

@@ -45,7 +45,7 @@ const START: Command = Command::new(
 
 fn start(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (terms, now_ms) = (parse_terms(cx, &mut args), cx.now_ms);
-    cx.node.monitors.with_hot_keys(now_ms, |run| {
+    cx.node.clients.monitors.with_hot_keys(now_ms, |run| {
         if run.as_ref().is_some_and(HotKeysRun::is_active) {
             return Err(CommandError::new(
                 "ERR hotkey tracking session already in progress",
@@ -188,7 +188,7 @@ const STOP: Command = Command::new(
 
 fn stop(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let now_ms = cx.now_ms;
-    let stopped = cx.node.monitors.with_hot_keys(now_ms, |run| {
+    let stopped = cx.node.clients.monitors.with_hot_keys(now_ms, |run| {
         run.as_mut()
             .filter(|run| run.is_active())
             .map(|run| run.stop(now_ms))
@@ -205,7 +205,7 @@ const RESET: Command = Command::new("reset", 2, reset, docs("Delete the figures"
     .tips(TO_ONE_NODE);
 
 fn reset(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    cx.node.monitors.with_hot_keys(cx.now_ms, |run| {
+    cx.node.clients.monitors.with_hot_keys(cx.now_ms, |run| {
         if run.as_ref().is_some_and(HotKeysRun::is_active) {
             return Err(CommandError::new(
                 "ERR hotkey tracking session in progress, stop tracking first",
@@ -237,10 +237,13 @@ fn get(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         .session
         .lives_in
         .map_or(&[][..], |namespace| namespace.prefix());
-    cx.node.monitors.with_hot_keys(now_ms, |run| match run {
-        Some(run) => report(cx.out, run, &served, prefix, now_ms),
-        None => cx.out.null(),
-    });
+    cx.node
+        .clients
+        .monitors
+        .with_hot_keys(now_ms, |run| match run {
+            Some(run) => report(cx.out, run, &served, prefix, now_ms),
+            None => cx.out.null(),
+        });
     Ok(Flow::Done)
 }
 

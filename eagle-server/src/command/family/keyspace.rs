@@ -9,7 +9,7 @@ use crate::command::request::scan::{ScanOptions, Scanned, read_cursor, slot_of_p
 use crate::command::request::spec::{Categories, Command, Docs, Family, Flags, Scope, Traits};
 use crate::command::service::{pool_file, saving, sentinel};
 use crate::node::{Node, Thread};
-use crate::session::OUTPUT_BYTES_FREE;
+use crate::session::{OUTPUT_BYTES_FREE, Origin};
 use eagle_base::process::threads::offload;
 use eagle_core::store::{DATABASES_MAX, KeyInfo, TrashLeft};
 use eagle_core::text::{glob, integer};
@@ -66,7 +66,7 @@ fn keys(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         let is_wanted = move |key: &[u8]| matches(&wanted, key);
         let bytes_max = cx.out.bytes_max().saturating_sub(OUTPUT_BYTES_FREE);
         if let Some(names) = keyspace.names(db, now_ms, is_wanted, bytes_max, NAMES_WAIT_MAX) {
-            cx.node.expiry_clock.note(now_ms);
+            cx.node.storage.expiry_clock.note(now_ms);
             cx.out.array(names.len());
             names.iter().for_each(|name| cx.out.bulk(name));
             return Ok(Flow::Done);
@@ -264,7 +264,7 @@ fn flushall(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     cx.effects.force();
     cx.flushed();
     // Cancel the running snapshot: it still has the flushed keys.
-    cx.node.saving.call_off();
+    cx.node.files.saving.call_off();
     let saves = !cx.config.persistence.save.is_empty();
     let entries = search::drop_flushed(cx, 0..DATABASES_MAX as u8);
     search::spread_after(cx, args.argv(), entries, |cx| {
@@ -287,7 +287,7 @@ fn counts_as_lazy(cx: &Context<'_>, is_lazy: bool) -> bool {
 fn after_flush(cx: &mut Context<'_>, is_lazy: bool, saves: bool) -> Outcome {
     if !cx.may_block || (is_lazy && !saves) {
         // Do not save while files are being loaded: the snapshot would have only part of the data.
-        if saves && !cx.session.is_file {
+        if saves && cx.session.origin != Origin::File {
             // One that is being written would be older, but the next change makes another.
             let _ = saving::in_background(&cx.thread.node);
         }
@@ -357,6 +357,7 @@ pub(super) fn flush_mode(cx: &Context<'_>, mut args: Args<'_>) -> Result<bool, C
 /// Raises the watchers of the keys of `db` that exist, as they are about to be removed.
 fn touch_watched(cx: &Context<'_>, db: u8) {
     cx.node
+        .clients
         .watch
         .touch_if(db, |key| cx.view.find(db, key).is_some());
 }
@@ -398,7 +399,7 @@ fn swapdb(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     )?;
     let (a, b) = (cx.parse_db(first)?, cx.parse_db(second)?);
     if is_checked {
-        let definitions = cx.node.services().search.definitions().read();
+        let definitions = cx.node.search.definitions().read();
         if definitions
             .schemas
             .keys()
@@ -412,7 +413,7 @@ fn swapdb(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if a != b {
         // A watched key changes unless it is missing before and after.
         for (db, other) in [(a, b), (b, a)] {
-            cx.node.watch.touch_if(db, |key| {
+            cx.node.clients.watch.touch_if(db, |key| {
                 cx.view.find(db, key).is_some() || cx.view.find(other, key).is_some()
             });
         }

@@ -167,7 +167,7 @@ fn stats(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     // memory asks its primary for these figures, and subtracts those parts to get the size of the keys.
     let used = usage.used + overheads.clocks + overheads.replicas + overheads.clients;
     let uncounted = cx.node.keyspace.uncounted_bytes();
-    let peak = cx.node.used_peak.note(used.saturating_sub(uncounted)) + uncounted;
+    let peak = cx.node.stats.used_peak.note(used.saturating_sub(uncounted)) + uncounted;
     let scripts = &cx.node.scripts;
     let before = [
         ("peak.allocated", Count(peak)),
@@ -179,7 +179,7 @@ fn stats(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         ("cluster.links", Count(0)),
         (
             "aof.buffer",
-            Count(cx.node.append_log.figures().buffered_bytes),
+            Count(cx.node.files.append_log.figures().buffered_bytes),
         ),
         ("lua.caches", Count(scripts.sources.bytes() as u64)),
         (
@@ -282,7 +282,11 @@ const DOCTOR: Command = Command::new(
 
 fn doctor(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let usage = cx.node.keyspace.usage();
-    let peak = cx.node.used_peak.note(cx.node.keyspace.counted_bytes());
+    let peak = cx
+        .node
+        .stats
+        .used_peak
+        .note(cx.node.keyspace.counted_bytes());
     let (replicas, clients) = client_bytes(cx);
     let text = diagnose(usage.used, peak, usage.capacity, replicas + clients);
     cx.out.verbatim(b"txt", text);
@@ -356,7 +360,7 @@ fn malloc_stats(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let usage = cx.node.keyspace.usage();
     let text = format!(
         "Pool on {}\ncapacity {}\nmapped {}\nused {}\nretired {}\n",
-        cx.node.opened.0.medium, usage.capacity, usage.mapped, usage.used, usage.retired
+        cx.node.storage.opened.0.medium, usage.capacity, usage.mapped, usage.used, usage.retired
     );
     cx.out.verbatim(b"txt", text);
     Ok(Flow::Done)

@@ -16,7 +16,8 @@ use crate::command::run::apply;
 use crate::command::run::bulk;
 use crate::command::run::redirect::entrance;
 use crate::command::service::foreign_keys;
-use crate::node::{Node, Thread, unix_ms};
+use crate::node::{Node, Thread};
+use eagle_base::clock::unix_ms;
 use eagle_base::config::special::EventClasses;
 use eagle_base::propagation::Stream;
 use eagle_cluster::migrate::{Credentials, Item, SlotClaim, Target, Transfer, TransferError};
@@ -203,7 +204,7 @@ fn migrate(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     foreign_keys::note_transfer(cx.node, &chosen[0].key);
     let transfer = Transfer {
         target: target(cx, argv, options.credentials.is_some()),
-        connector: cx.node.tls.cluster_connector(),
+        connector: cx.node.process.tls.cluster_connector(),
         credentials: options.credentials,
         db: target_db,
         step_time_max,
@@ -221,7 +222,7 @@ fn migrate(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         thread: cx.thread.clone(),
         db,
         compression,
-        claim: (!options.copy).then(|| cx.node.slots_in_transfer.begin(&slots)),
+        claim: (!options.copy).then(|| cx.node.peers.slots_in_transfer.begin(&slots)),
         chosen,
         transfer,
     };
@@ -346,7 +347,7 @@ impl MoveOut {
             Ok(reply) => reply.to_vec(),
             Err(error) => {
                 thread.stats.error_replies.add(1);
-                thread.node.errors.record(error.code());
+                thread.node.stats.errors.record(error.code());
                 error_line(&error)
             }
         }
@@ -441,7 +442,7 @@ async fn remove(
         };
         match removed {
             Some(removed) => return removed,
-            None => node.pause.wait(LOOK_MS).await,
+            None => node.clients.pause.wait(LOOK_MS).await,
         }
     }
 }
@@ -461,7 +462,7 @@ impl Removal {
     fn run(&self, node: &Node, worker: &mut Worker) -> Option<Result<(), CommandError>> {
         let slots = self.claim.slots();
         let work = |view: &mut View<'_>, stream: &mut Stream, notices: &mut Vec<Notice>| {
-            if node.pause.present().is_some() {
+            if node.clients.pause.present().is_some() {
                 return None;
             }
             let mut words: Vec<&[u8]> = vec![b"DEL"];

@@ -36,6 +36,6 @@ fn monitor(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         // Redis does not reply to a second MONITOR.
         return Ok(Flow::Done);
     }
-    cx.node.monitors.add(info);
+    cx.node.clients.monitors.add(info);
     cx.reply_ok()
 }

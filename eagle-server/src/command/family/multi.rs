@@ -91,7 +91,7 @@ fn exec(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         return run_transaction(cx, multi);
     }
     cx.session
-        .discard(&cx.node.watch, cx.node.keyspace.watchers());
+        .discard(&cx.node.clients.watch, cx.node.keyspace.watchers());
     if multi.aborted {
         return Err(errors::EXEC_ABORT);
     }
@@ -154,7 +154,7 @@ fn discard(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         return Err(CommandError::new("ERR DISCARD without MULTI"));
     }
     cx.session
-        .discard(&cx.node.watch, cx.node.keyspace.watchers());
+        .discard(&cx.node.clients.watch, cx.node.keyspace.watchers());
     cx.reply_ok()
 }
 
@@ -192,7 +192,7 @@ fn watch(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     for key in args.rest() {
         let expires_at_ms = cx.view.peek(db, key).and_then(|entry| entry.ttl_at());
         cx.session.watched.add(
-            &cx.node.watch,
+            &cx.node.clients.watch,
             cx.node.keyspace.watchers(),
             db,
             key,
@@ -221,6 +221,6 @@ const UNWATCH: Command = Command::new(
 
 fn unwatch(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cx.session
-        .unwatch(&cx.node.watch, cx.node.keyspace.watchers());
+        .unwatch(&cx.node.clients.watch, cx.node.keyspace.watchers());
     cx.reply_ok()
 }

@@ -37,7 +37,7 @@ const SAVE: Command = Command::new(
 .is(Traits::OF_SERVER);
 
 fn save(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    if cx.node.saving.in_background() {
+    if cx.node.files.saving.in_background() {
         return Err(BUSY);
     }
     let node = cx.thread.node.clone();
@@ -96,7 +96,7 @@ fn bgsave(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 }
 
 fn cancel(cx: &mut Context<'_>) -> Outcome {
-    let Some((progress, _)) = cx.node.saving.current() else {
+    let Some((progress, _)) = cx.node.files.saving.current() else {
         return Err(CommandError::new(
             "ERR Background saving is currently not in progress or scheduled",
         ));
@@ -124,9 +124,9 @@ const BGREWRITEAOF: Command = Command::new(
 
 fn bgrewriteaof(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let node = &cx.thread.node;
-    let is_rewriting = node.append_log.is_rewriting();
-    if !is_rewriting && (cx.session.in_exec || node.saving.in_background()) {
-        node.append_log.schedule_rewrite(true);
+    let is_rewriting = node.files.append_log.is_rewriting();
+    if !is_rewriting && (cx.session.in_exec || node.files.saving.in_background()) {
+        node.files.append_log.schedule_rewrite(true);
         cx.out
             .simple("Background append only file rewriting scheduled");
         return Ok(Flow::Done);
@@ -167,5 +167,5 @@ const LASTSAVE: Command = Command::new(
 .is(Traits::OF_SERVER);
 
 fn lastsave(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    cx.reply_integer(cx.node.saving.past().saved_at_s as i64)
+    cx.reply_integer(cx.node.files.saving.past().saved_at_s as i64)
 }

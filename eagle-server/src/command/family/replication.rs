@@ -98,7 +98,13 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
     }
     // In a cluster, a replica may connect before this node has acted on its own promotion to primary. Do that first.
     follow::follow_cluster(&cx.thread.node);
-    if cx.node.following.link().is_some_and(|link| !link.is_up()) {
+    if cx
+        .node
+        .replication
+        .following
+        .link()
+        .is_some_and(|link| !link.is_up())
+    {
         return Err(CommandError::new(
             "NOMASTERLINK Can't SYNC while not connected with my master",
         ));
@@ -136,7 +142,7 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
     if offer.is_eagledb && offer.port != 0 {
         ancestry::note_replica(cx.node);
     }
-    let replicas = &cx.node.replicas;
+    let replicas = &cx.node.replication.replicas;
     let join = || replicas.join(&info, offer.clone(), from.is_some());
     let offset = from.map(|(id, offset, _)| Ok::<_, CommandError>((id, parse_integer(offset)?)));
     let offset = offset.transpose().inspect_err(|_| {
@@ -161,7 +167,7 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
             replicas.partial.fetch_add(1, Relaxed);
             let feed = Feed::new(join(), start);
             // Under another ID it may have followed another primary, which has left out more.
-            let is_own_id = cx.node.history.identity().id.as_bytes() == id;
+            let is_own_id = cx.node.replication.history.identity().id.as_bytes() == id;
             let earlier = earlier.filter(|earlier| is_own_id || !earlier.is_whole());
             older_replicas::resume(&cx.thread.node, feed.replica(), earlier.as_deref());
             tracing::info!(
@@ -188,7 +194,7 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
     if let Some(purpose) = backup::purpose(cx.node, &member) {
         backup::start(&cx.thread.node, member, purpose);
     } else {
-        cx.node.syncs.enlist(member);
+        cx.node.replication.syncs.enlist(member);
         primary::start_due(&cx.thread.node);
     }
     Ok(become_replica(cx, feed))
@@ -198,7 +204,7 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
 fn become_primary_in_place_of(cx: &Context<'_>, id: &[u8]) -> Result<(), CommandError> {
     let node = cx.node;
     let _locks = node.keyspace.lock(Access::All);
-    let Some(link) = node.following.link() else {
+    let Some(link) = node.replication.following.link() else {
         return Err(CommandError::new(
             "ERR PSYNC FAILOVER can't be sent to a master.",
         ));
@@ -209,6 +215,7 @@ fn become_primary_in_place_of(cx: &Context<'_>, id: &[u8]) -> Result<(), Command
         ));
     }
     if !node
+        .replication
         .history
         .identity()
         .id
@@ -240,7 +247,7 @@ fn become_replica(cx: &mut Context<'_>, feed: Feed) -> Flow {
 
 /// Returns how to continue at `offset`, if the stream with this replication ID is still available from there on.
 fn partial(cx: &Context<'_>, id: &[u8], offset: i64, is_recoded: bool) -> Option<Start> {
-    let identity = cx.node.history.tell();
+    let identity = cx.node.replication.history.tell();
     let mut names = identity.names();
     let is_known = names.any(|(name, end)| {
         let is_within = u64::try_from(offset).is_ok_and(|offset| offset <= end);
@@ -262,6 +269,7 @@ fn partial(cx: &Context<'_>, id: &[u8], offset: i64, is_recoded: bool) -> Option
     if is_recoded
         && cx
             .node
+            .replication
             .replicas
             .barrier
             .is_between(position, keyspace.ring_head())
@@ -278,7 +286,7 @@ fn partial(cx: &Context<'_>, id: &[u8], offset: i64, is_recoded: bool) -> Option
         );
         return None;
     };
-    if cx.node.history.identity() != identity {
+    if cx.node.replication.history.identity() != identity {
         // Meanwhile a new stream has begun, so what was found does not continue the replica's data.
         return None;
     }
@@ -292,7 +300,7 @@ fn partial(cx: &Context<'_>, id: &[u8], offset: i64, is_recoded: bool) -> Option
 
 /// REPLCONF hold-writes milliseconds: writers wait until this client's SYNC has made its cut. 0 ends the client's hold.
 fn hold_writes(cx: &Context<'_>, value: &[u8]) -> Result<(), CommandError> {
-    let (pause, client) = (&cx.node.pause, cx.session.info.id);
+    let (pause, client) = (&cx.node.clients.pause, cx.session.info.id);
     match u64::try_from(parse_integer(value)?) {
         Ok(0) => _ = pause.release(client, steady_ms()),
         Ok(ms @ ..=backup::HOLD_MS_MAX) => {
@@ -433,7 +441,7 @@ fn major_of(version: &[u8]) -> Result<u32, CommandError> {
 
 /// REPLCONF ACK offset \[FACK offset\]: records what the replica has applied, and what it has on its disk.
 fn acknowledge(cx: &mut Context<'_>, value: &[u8], rest: &[&[u8]]) {
-    let replicas = &cx.node.replicas;
+    let replicas = &cx.node.replication.replicas;
     let info = &cx.session.info;
     let position = |word| u64::try_from(parse_integer(word).ok()?).ok();
     let synced = match rest {
@@ -535,7 +543,7 @@ fn replicaof(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         ));
     }
     let node = &cx.thread.node;
-    if node.failover.phase() != HandoverPhase::None {
+    if node.replication.failover.phase() != HandoverPhase::None {
         return Err(CommandError::new(
             "ERR REPLICAOF not allowed while failing over.",
         ));
@@ -546,7 +554,7 @@ fn replicaof(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         if node.is_replacing_pool() {
             return Err(errors::LOADING);
         }
-        if node.following.is_replica() {
+        if node.replication.following.is_replica() {
             follow::become_primary(node, &node.keyspace.pin());
             asked_by("MASTER MODE enabled");
         }
@@ -569,6 +577,7 @@ fn replicaof(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         port,
     };
     if node
+        .replication
         .following
         .link()
         .is_some_and(|link| link.primary == primary && link.obstacle().is_none())
@@ -610,7 +619,7 @@ fn failover(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         ));
     }
     let node = cx.node;
-    let phase = node.failover.phase();
+    let phase = node.replication.failover.phase();
     if let [word] = args.rest()
         && word.eq_ignore_ascii_case(b"abort")
     {
@@ -623,9 +632,9 @@ fn failover(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let handover = read_handover(args)?;
     let refusal = if phase != HandoverPhase::None {
         Some("ERR FAILOVER already in progress.")
-    } else if node.following.is_replica() {
+    } else if node.replication.following.is_replica() {
         Some("ERR FAILOVER is not valid when server is a replica.")
-    } else if node.replicas.is_empty() {
+    } else if node.replication.replicas.is_empty() {
         Some("ERR FAILOVER requires connected replicas.")
     } else if handover.is_forced && (handover.target.is_none() || handover.until.is_none()) {
         Some("ERR FAILOVER with force option requires both a timeout and target HOST and IP.")

@@ -61,7 +61,7 @@ const ROLE: Command = Command::new(
 .family(Categories::ADMIN.with(Categories::DANGEROUS));
 
 fn role(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    if let Some(link) = cx.node.following.link() {
+    if let Some(link) = cx.node.replication.following.link() {
         cx.out.array(5);
         cx.out.bulk("slave");
         cx.out.bulk(&link.primary.host);
@@ -86,7 +86,7 @@ fn role(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
             cx.out.array(3);
             cx.out.bulk(cx.role_of_primary());
             cx.out.integer(cx.node.keyspace.ring_head() as i64);
-            let mut replicas = cx.node.replicas.all();
+            let mut replicas = cx.node.replication.replicas.all();
             replicas.retain(|replica| replica.phase() == Phase::Online);
             cx.out.array(replicas.len());
             for replica in &replicas {
@@ -237,11 +237,11 @@ fn shutdown(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     if ending::needs_nothing(cx.node, options.request) {
         tracing::warn!("User requested shutdown...");
         primary::tell_lagging(cx.node);
-        cx.node.shutdown.begin();
+        cx.node.process.shutdown.begin();
         // No reply is sent: the connection closes when the server stops.
         return Ok(Flow::Later(Box::pin(std::future::pending())));
     }
-    let (node, scheduled) = (cx.thread.node.clone(), cx.node.shutdown.schedule());
+    let (node, scheduled) = (cx.thread.node.clone(), cx.node.process.shutdown.schedule());
     // The shutdown now continues without the client, which may be killed while it waits.
     let ending = offload(move || ending::shut_down(&node, scheduled, options.request));
     Ok(Flow::Later(Box::pin(async move {
@@ -254,12 +254,12 @@ fn shutdown(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 
 /// Cancels a shutdown that is in progress. Returns whether there was one.
 fn call_off(node: &Node) -> bool {
-    if !node.shutdown.abort() {
+    if !node.process.shutdown.abort() {
         return false;
     }
     // Writes wait for the final snapshot, which is no longer needed.
-    if node.shutdown.is_saving() {
-        node.saving.call_off();
+    if node.process.shutdown.is_saving() {
+        node.files.saving.call_off();
     }
     tracing::info!("Shutdown manually aborted.");
     true

@@ -53,7 +53,7 @@ fn get(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
             return Err(subcommand_syntax("SLOWLOG", args.argv()[1]));
         }
     };
-    reply_entries(cx, &cx.node.slowlog, count)
+    reply_entries(cx, &cx.node.stats.slowlog, count)
 }
 
 /// Replies the newest `count` entries of `log`.
@@ -106,7 +106,7 @@ const LEN: Command = Command::new(
 ]);
 
 fn len(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    cx.reply_integer(cx.node.slowlog.len() as i64)
+    cx.reply_integer(cx.node.stats.slowlog.len() as i64)
 }
 
 /// SLOWLOG RESET -- deletes all entries.
@@ -121,7 +121,7 @@ const RESET: Command = Command::new(
 .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"]);
 
 fn reset(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    cx.node.slowlog.reset();
+    cx.node.stats.slowlog.reset();
     cx.reply_ok()
 }
 

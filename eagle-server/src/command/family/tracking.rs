@@ -10,7 +10,6 @@ use crate::command::request::spec::Traits;
 use crate::command::service::feeds;
 use crate::node::Node;
 use crate::session::{CachingFlags, ClientInfo};
-use eagle_cluster::proxy::try_to_listen;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -54,7 +53,7 @@ impl<'a> Options<'a> {
                 }
                 // Any integer is accepted, so an ID that no client can have also gets the error below.
                 let id = args.integer()? as u64;
-                if cx.node.clients.find(id).is_none() {
+                if cx.node.clients.registry.find(id).is_none() {
                     return Err(CommandError::new(
                         "ERR The client ID you want redirect to does not exist",
                     ));
@@ -216,7 +215,7 @@ fn tracking(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 /// Replies once the client hears of changes at other nodes: its application may read on another connection.
 fn reply_when_fed(node: Arc<Node>, client: Arc<ClientInfo>) -> Flow {
     Flow::Later(Box::pin(async move {
-        let _held = try_to_listen(&node.relay, feeds::changes(&node)).await;
+        let _held = node.peers.relay.try_to_listen(feeds::changes(&node)).await;
         feeds::join(&node, &client, false);
         b"+OK\r\n".to_vec()
     }))

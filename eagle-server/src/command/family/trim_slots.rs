@@ -49,7 +49,7 @@ fn trimslots(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         }
         let is_named = |key: &[u8]| slots.binary_search(&key_slot(key)).is_ok();
         let view = &cx.view;
-        (cx.node.watch).touch_if(db, |key| is_named(key) && view.peek(db, key).is_some());
+        (cx.node.clients.watch).touch_if(db, |key| is_named(key) && view.peek(db, key).is_some());
         for &slot in &slots {
             if lists_keys {
                 let effects = &mut *cx.effects;

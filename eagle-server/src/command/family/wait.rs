@@ -37,7 +37,7 @@ const WAIT: Command = Command::new(
 
 fn wait(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     // Before the arguments are looked at, unlike in WAITAOF.
-    if cx.node.following.is_replica() {
+    if cx.node.replication.following.is_replica() {
         return Err(wait_on_replica(cx.node));
     }
     confirm(cx, args)
@@ -104,8 +104,8 @@ fn confirm(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 /// Completes when the stream is where it is wanted, as far as `position`, or can no longer get there.
 async fn until_met(node: &Node, wanted: Wanted, position: u64) -> Result<(), CommandError> {
     loop {
-        let mut acknowledged = pin!(node.replicas.acknowledged.notified());
-        let mut synced = pin!(node.append_log.on_disk.changed.notified());
+        let mut acknowledged = pin!(node.replication.replicas.acknowledged.notified());
+        let mut synced = pin!(node.files.append_log.on_disk.changed.notified());
         // From here on no notification is missed, so it is safe to look.
         acknowledged.as_mut().enable();
         synced.as_mut().enable();
@@ -125,6 +125,6 @@ async fn until_met(node: &Node, wanted: Wanted, position: u64) -> Result<(), Com
 /// Counts an error, and returns it as a reply.
 fn error_reply(thread: &Thread, error: &CommandError) -> Vec<u8> {
     thread.stats.error_replies.add(1);
-    thread.node.errors.record(error.code());
+    thread.node.stats.errors.record(error.code());
     format!("-{}\r\n", error.text()).into_bytes()
 }

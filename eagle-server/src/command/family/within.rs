@@ -148,7 +148,7 @@ fn flush(cx: &mut Context<'_>, namespace: Namespace, db: u8) -> Outcome {
         cx.effects.also(db, &words);
     }
     if cx.view.dirty() != dirty {
-        let awaited = cx.node.blocked.keys_of(db).into_iter();
+        let awaited = cx.node.clients.blocked.keys_of(db).into_iter();
         awaited
             .filter(|key| namespace.said(key).is_some())
             .for_each(|key| cx.ready.push((db, key)));

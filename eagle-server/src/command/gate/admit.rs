@@ -34,7 +34,7 @@ pub(super) fn admit(
     request: &Request<'_>,
 ) -> Result<(), Stop> {
     // A primary has run all of its requests already. Only a pause or a full disk holds them.
-    if !session.origin().has_run_before() {
+    if !session.origin.has_run_before() {
         pass_gates(batch, session, request).map_err(Stop::Refuse)?;
         admit_here(batch, session, request)?;
         if request.has(Flags::ALLOW_BUSY)
@@ -56,8 +56,8 @@ pub(super) fn admit(
         cold_path();
         return Err(Stop::Wait(flow));
     }
-    if batch.thread.node.paging.is_on()
-        && session.origin().may_wait()
+    if batch.thread.node.storage.paging.is_on()
+        && session.origin.may_wait()
         && let Some(flow) = disk::wait(batch, session, request).map_err(Stop::Refuse)?
     {
         return Err(Stop::Wait(flow));

@@ -59,7 +59,8 @@ pub(super) fn permitted_by_configuration(
 /// For a client that has not logged in.
 #[cold]
 pub(super) fn open_to_all(batch: &Batch<'_>, request: &Request<'_>) -> Checked {
-    let open = request.has(Flags::NO_AUTH) || batch.thread.node.acl.default_user().is_open();
+    let open =
+        request.has(Flags::NO_AUTH) || batch.thread.node.clients.acl.default_user().is_open();
     if open { Ok(()) } else { Err(errors::NO_AUTH) }
 }
 
@@ -99,7 +100,7 @@ pub(super) fn memory_within_limit(
         return Ok(());
     }
     // Nothing is evicted from a dataset that is being loaded.
-    if batch.thread.node.loading.is_shown() {
+    if batch.thread.node.files.loading.is_shown() {
         return Ok(());
     }
     let thread = batch.thread;
@@ -114,13 +115,18 @@ pub(super) fn memory_within_limit(
             Err(Stop::Wait(WAIT_FOR_ROOM))
         }
         Some(Room::None) if denies_oom(batch, session, request) => {
-            thread.node.health.maxmemory_refusals.note(batch.steady_ms);
+            thread
+                .node
+                .stats
+                .health
+                .maxmemory_refusals
+                .note(batch.steady_ms);
             Err(Stop::Refuse(errors::OUT_OF_MEMORY))
         }
         Some(Room::Making)
             if may_wait(batch, session, request) && holds_writes(&thread.node, &batch.config) =>
         {
-            thread.node.pressure.call();
+            thread.node.storage.pressure.call();
             Err(Stop::Wait(WAIT_FOR_ROOM))
         }
         _ => Ok(()),
@@ -133,7 +139,7 @@ pub(super) fn memory_within_limit(
 fn may_wait(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> bool {
     let node = &batch.thread.node;
     may_allocate(session, request.entry)
-        && session.origin().may_wait()
+        && session.origin.may_wait()
         && !node.scripts.running.is_busy()
 }
 
@@ -159,7 +165,7 @@ pub(super) fn served_by_node(
     {
         return Err(error);
     }
-    if node.following.is_replica() {
+    if node.replication.following.is_replica() {
         if request.is(Traits::MAY_WRITE.with(Traits::RUNS_QUEUE)) {
             // If the cluster has promoted this node, it sends writes here already.
             follow::follow_cluster(node);
@@ -194,7 +200,9 @@ pub(super) fn allowed_while_busy(node: &Node, request: &Request<'_>) -> Checked 
     }
     match node.scripts.running.busy() {
         // The script may come from an append-only file that is being loaded, which clients have not been told of yet.
-        Some(_) if node.loading.is_quiet() && !request.has(Flags::LOADING) => Err(errors::LOADING),
+        Some(_) if node.files.loading.is_quiet() && !request.has(Flags::LOADING) => {
+            Err(errors::LOADING)
+        }
         Some(kind) => Err(script::busy(kind)),
         None => Ok(()),
     }

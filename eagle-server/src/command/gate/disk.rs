@@ -9,7 +9,7 @@ use crate::command::request::errors::CommandError;
 use crate::command::request::spec::{Flags, KeyFlags, Traits};
 use crate::command::run::batch::Batch;
 use crate::command::service::pool_file;
-use crate::session::Session;
+use crate::session::{Origin, Session};
 use eagle_core::resp::{Ahead, Limits};
 use eagle_core::store::{Lacking, Need};
 use std::sync::atomic::Ordering::Relaxed;
@@ -62,7 +62,7 @@ pub(super) fn wait(
     }
     let mut lacking = lacking(batch, session.db, request, true);
     if !lacking.is_empty()
-        && node.paging.is_out_of_memory.load(Relaxed)
+        && node.storage.paging.is_out_of_memory.load(Relaxed)
         && node.keyspace.sync_error().is_some()
     {
         rounds.set(0);
@@ -77,10 +77,13 @@ pub(super) fn wait(
         lacking = self::lacking(batch, session.db, request, false);
     } else if may_wait && !lacking.is_empty() {
         rounds.set(rounds.get() + 1);
-        node.paging.ask(lacking, &session.info);
+        node.storage.paging.ask(lacking, &session.info);
         batch.awaits_disk.set(true);
         return Ok(Some(WAIT_FOR_PAGES));
-    } else if may_wait && request.is(Traits::MAY_WRITE) && node.paging.is_behind.load(Relaxed) {
+    } else if may_wait
+        && request.is(Traits::MAY_WRITE)
+        && node.storage.paging.is_behind.load(Relaxed)
+    {
         return Ok(Some(WAIT_FOR_MEMORY));
     }
     rounds.set(0);
@@ -123,7 +126,7 @@ pub(super) fn wait_for_room(
     let is_queued = session.in_multi() && !request.is(Traits::RUNS_QUEUE);
     let writes = request.has(Flags::WRITE) || request.has(Flags::MAY_REPLICATE);
     let lacks_room = batch.thread.node.keyspace.disk().lacks_room();
-    (writes && lacks_room && !is_queued && !session.is_file).then_some(WAIT_FOR_ROOM)
+    (writes && lacks_room && !is_queued && session.origin != Origin::File).then_some(WAIT_FOR_ROOM)
 }
 
 /// The pages that this request must read from disk. With `looks_ahead`, after a miss or at the start of a pipeline run,
@@ -163,7 +166,10 @@ fn lacking(batch: &Batch<'_>, db: u8, request: &Request<'_>, looks_ahead: bool) 
 /// Reads the missing pages of the requests at the start of `input`, all at once. For a primary's stream, which has its
 /// own thread and may block.
 pub(in crate::command) fn read_for_stream(batch: &Batch<'_>, db: u8, input: &[u8]) {
-    let (keyspace, paging) = (&batch.thread.node.keyspace, &batch.thread.node.paging);
+    let (keyspace, paging) = (
+        &batch.thread.node.keyspace,
+        &batch.thread.node.storage.paging,
+    );
     if paging.is_behind.load(Relaxed) {
         std::thread::sleep(Duration::from_millis(1));
     }

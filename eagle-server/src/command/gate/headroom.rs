@@ -35,10 +35,10 @@ pub(super) fn before(batch: &Batch<'_>, session: &Session, request: &Request<'_>
         return None;
     }
     // A section holds its slot's lock. A request that has already found the pool full makes room itself.
-    if batch.section.is_some() || session.demand.is_some() || node.loading.is_shown() {
+    if batch.section.is_some() || session.demand.is_some() || node.files.loading.is_shown() {
         return None;
     }
-    if node.pressure.is_idle() {
+    if node.storage.pressure.is_idle() {
         return None;
     }
     let spent = batch.made_room_for.get();
@@ -48,14 +48,14 @@ pub(super) fn before(batch: &Batch<'_>, session: &Session, request: &Request<'_>
             evictor.make_headroom(&batch.config, target, REQUEST_TIME)
         })?;
         if headway == Headway::Exhausted {
-            node.pressure.note_idle();
+            node.storage.pressure.note_idle();
             return None;
         }
         batch.made_room_for.set(spent + started.elapsed());
     }
     // Waiting now is cheaper than failing later, and some transactions cannot be run again.
     let room = node.keyspace.soft_headroom();
-    let kept = (room.margin() / 4).max(node.pressure.walk.kept_bytes.load(Relaxed));
+    let kept = (room.margin() / 4).max(node.storage.pressure.walk.kept_bytes.load(Relaxed));
     let needed = kept + request_bytes(session, request.argv).min(room.margin() / 2);
     let lacking = needed.min(target).saturating_sub(room.free);
     if lacking == 0 {

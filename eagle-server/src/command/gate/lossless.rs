@@ -39,7 +39,9 @@ pub(super) fn admit(
         Admission::Wait => return Err(Stop::Wait(routing::WAIT)),
         Admission::Run if !is_covered => return Ok(()),
         // The cluster has changed this node's role, and the data have not followed yet.
-        Admission::Run if node.following.is_recast() => return Err(Stop::Wait(routing::WAIT)),
+        Admission::Run if node.replication.following.is_recast() => {
+            return Err(Stop::Wait(routing::WAIT));
+        }
         Admission::Run => {}
     }
     // The replies of a connection leave together, so the oldest ticket counts.
@@ -50,7 +52,7 @@ pub(super) fn admit(
 /// Without lossless failover: lets a request wait at a primary that may have been replaced while it was paused.
 #[cold]
 pub(super) fn wait_after_pause(session: &Session, request: &Request<'_>) -> Result<(), Stop> {
-    match session.origin().may_wait() && shows_data(session, request) {
+    match session.origin.may_wait() && shows_data(session, request) {
         true => Err(Stop::Wait(routing::WAIT)),
         false => Ok(()),
     }

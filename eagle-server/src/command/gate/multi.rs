@@ -38,7 +38,7 @@ pub(super) fn queue(
         multi.add(entry.id, request.argv, entry.has(Flags::SECRETIVE));
         session.info.set_multi(Some((multi.len(), multi.bytes())));
         if multi.bytes() as u64 > batch.config.clients.client_query_buffer_limit
-            && session.origin().is_client()
+            && session.origin.is_client()
         {
             return end_over_limit(batch, session);
         }

@@ -18,7 +18,7 @@ use crate::command::route::execute::execute;
 use crate::command::route::forward;
 use crate::command::run::batch::{Batch, refuse};
 use crate::command::run::series;
-use crate::session::{ReplyMode, Session};
+use crate::session::{Origin, ReplyMode, Session};
 use eagle_cluster::Namespace;
 use eagle_cluster::proxy::is_outage;
 use eagle_core::resp::{Mark, Writer};
@@ -69,7 +69,7 @@ fn run_unknown(
     found: Lookup,
 ) -> Flow {
     let found = match found {
-        Lookup::Unknown if !session.origin().is_client() => renamed(session, argv),
+        Lookup::Unknown if !session.origin.is_client() => renamed(session, argv),
         found => found,
     };
     let (entry, error) = match found {
@@ -106,7 +106,7 @@ fn run_unknown(
 /// refused.
 fn renamed(session: &Session, argv: &[&[u8]]) -> Lookup {
     match table().lookup_written(argv) {
-        found if session.is_file => found,
+        found if session.origin == Origin::File => found,
         Lookup::Found(entry) if entry.is(Traits::FRAMES_STREAM) => Lookup::Found(entry),
         _ => Lookup::Unknown,
     }
@@ -207,7 +207,7 @@ fn perform(
     request: &Request<'_>,
 ) -> Flow {
     let node = &*batch.thread.node;
-    if node.tap.is_open() {
+    if node.stats.tap.is_open() {
         cold_path();
         batch.counted = slot_usage::counted(batch, session, request, out.len());
     }
@@ -259,7 +259,7 @@ fn admitted(
 /// Pending pushes, including invalidations from evicting for this command, go out before the reply.
 #[inline(always)]
 fn send_messages(batch: &Batch<'_>, session: &Session, out: &mut Writer) {
-    if batch.thread.node.tracking.any() || session.info.outbox.bytes() > 0 {
+    if batch.thread.node.clients.tracking.any() || session.info.outbox.bytes() > 0 {
         cold_path();
         take_messages(batch, session, out);
     }
@@ -268,7 +268,7 @@ fn send_messages(batch: &Batch<'_>, session: &Session, out: &mut Writer) {
 #[inline(never)]
 fn take_messages(batch: &Batch<'_>, session: &Session, out: &mut Writer) {
     let node = &batch.thread.node;
-    if node.tracking.any() {
+    if node.clients.tracking.any() {
         let keys_max = batch.config.clients.tracking_table_max_keys;
         node.tell_caches(|tracking, to| tracking.limit(keys_max, to));
     }

@@ -12,19 +12,20 @@ use crate::command::request::Request;
 use crate::command::request::spec::{Categories, Flags, Traits};
 use crate::command::run::batch::{Batch, Counted};
 use crate::node::Node;
-use crate::session::Session;
+use crate::session::{Origin, Session};
 use eagle_metrics::SlotUsage;
 use std::sync::Arc;
 
 /// Keeps the node's tap open whenever `cluster-slot-stats-enabled` is set.
 pub fn follow_slot_stats(node: &Arc<Node>) {
     let is_enabled = node.config.load().cluster.cluster_slot_stats_enabled;
-    node.tap.keep_open(is_enabled);
+    node.stats.tap.keep_open(is_enabled);
     let counts = Arc::downgrade(node);
     node.config
         .on_apply(&["cluster-slot-stats-enabled"], move |change| {
             if let Some(node) = counts.upgrade() {
-                node.tap
+                node.stats
+                    .tap
                     .keep_open(change.new.cluster.cluster_slot_stats_enabled);
             }
             Ok(())
@@ -40,7 +41,7 @@ pub(super) fn counted(
     request: &Request<'_>,
     out_bytes: usize,
 ) -> Option<Counted> {
-    if session.is_file {
+    if session.origin == Origin::File {
         return None;
     }
     hot_keys::sample(&batch.thread.node, session, request);
@@ -67,7 +68,7 @@ pub(crate) fn take_usage(
     };
     let replicated = match session.streamed_bytes.take() {
         0 => 0,
-        bytes => bytes * batch.thread.node.replicas.len(),
+        bytes => bytes * batch.thread.node.replication.replicas.len(),
     };
     let usage = SlotUsage {
         cpu_ns: batch.clock.nanos_since(counted.since),
@@ -89,7 +90,7 @@ pub(super) fn counted_for_slot(
         return None;
     }
     let topology = batch.thread.topology(batch.thread.node.cluster.as_ref()?);
-    let runs_on_replica = session.origin().has_run_before() || !request.has(Flags::WRITE);
+    let runs_on_replica = session.origin.has_run_before() || !request.has(Flags::WRITE);
     let slot = match request.first_slot() {
         Some(slot) if topology.is_mine(slot) => slot,
         Some(slot) if topology.is_my_primarys(slot) && runs_on_replica => slot,

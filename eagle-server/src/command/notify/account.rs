@@ -4,9 +4,9 @@ use crate::command::request::args::Args;
 use crate::command::request::context::Context;
 use crate::command::request::spec::Flags;
 use crate::command::request::table::Entry;
-use crate::node::{Thread, unix_ms};
+use crate::node::Thread;
 use crate::session::ClientInfo;
-use eagle_base::clock::Moment;
+use eagle_base::clock::{Moment, unix_ms};
 use eagle_base::config::topic::Monitoring;
 use eagle_core::resp::Mark;
 use eagle_metrics::{Slowlog, clip};
@@ -29,7 +29,7 @@ pub(in crate::command) fn account_served(
     counters.failed.add(u64::from(failed));
     // The writer holds only this reply.
     account_slow(cx, entry, argv, nanos, Some(Mark::default()));
-    cx.node.latency.record(
+    cx.node.stats.latency.record(
         "command-unblocking",
         cx.now_ms / 1000,
         nanos / 1_000_000,
@@ -72,6 +72,7 @@ fn note(cx: &Context<'_>, entry: &'static Entry, argv: &[&[u8]], us: u64, reply_
         };
         let threshold_ms = limits.latency_monitor_threshold;
         cx.node
+            .stats
             .latency
             .record(event, cx.now_ms / 1000, us / 1000, threshold_ms);
     }
@@ -81,19 +82,25 @@ fn note(cx: &Context<'_>, entry: &'static Entry, argv: &[&[u8]], us: u64, reply_
 fn log_command(cx: &Context<'_>, limits: &Monitoring, argv: &[&[u8]], us: u64, reply_bytes: usize) {
     let reaches = |figure: u64, least: i64| u64::try_from(least).is_ok_and(|least| figure >= least);
     if reaches(us, limits.slowlog_log_slower_than) {
-        push(cx, &cx.node.slowlog, argv, us, limits.slowlog_max_len);
-        cx.node.services().later_counts.note_slow(us);
+        push(cx, &cx.node.stats.slowlog, argv, us, limits.slowlog_max_len);
+        cx.node.stats.later_counts.note_slow(us);
     }
     let request_bytes = Args::new(argv, 0).request_bytes() as u64;
     if reaches(request_bytes, limits.commandlog_request_larger_than) {
         let len_max = limits.commandlog_large_request_max_len;
-        push(cx, &cx.node.large_requests, argv, request_bytes, len_max);
+        push(
+            cx,
+            &cx.node.stats.large_requests,
+            argv,
+            request_bytes,
+            len_max,
+        );
     }
     if reaches(reply_bytes as u64, limits.commandlog_reply_larger_than) {
         let len_max = limits.commandlog_large_reply_max_len;
         push(
             cx,
-            &cx.node.large_replies,
+            &cx.node.stats.large_replies,
             argv,
             reply_bytes as u64,
             len_max,
@@ -148,8 +155,8 @@ impl LateAccount {
         // With a threshold of 0, the handler's call is in the log already.
         if (1..=us as i64).contains(&limits.slowlog_log_slower_than) {
             let len_max = limits.slowlog_max_len as usize;
-            thread.node.services().later_counts.note_slow(us);
-            thread.node.slowlog.push_clipped(
+            thread.node.stats.later_counts.note_slow(us);
+            thread.node.stats.slowlog.push_clipped(
                 &client.addr,
                 client.name(),
                 self.shown,

@@ -21,7 +21,7 @@ impl Context<'_> {
         if let Some(cluster) = &self.node.cluster {
             cluster.jobs.note_flush();
         }
-        if self.node.tracking.any() {
+        if self.node.clients.tracking.any() {
             let before = self.view.touched().len();
             self.events.caches.push(CacheNote::Flushed(before));
         }
@@ -34,7 +34,7 @@ impl Context<'_> {
             self.events.caches.push(CacheNote::Asked {
                 before,
                 flags: self.session.info.caching.flags(),
-                prefixes: self.node.tracking.prefixes_now(),
+                prefixes: self.node.clients.tracking.prefixes_now(),
             });
         }
     }
@@ -73,7 +73,7 @@ impl Context<'_> {
                 let before = self.view.touched().len();
                 self.events.caches.push(CacheNote::Read(before, key.into()));
             } else {
-                self.node.tracking.remember(info, key);
+                self.node.clients.tracking.remember(info, key);
             }
         }
     }
@@ -152,8 +152,8 @@ pub(in crate::command) fn tell_caches_of(
 }
 
 fn note_all(node: &Node, changes: &mut TurnChanges, by: Maker, changed: &[(u8, Box<[u8]>)]) {
-    if node.tracking.prefixes() > 0 {
-        let prefixes = node.tracking.prefixes_now();
+    if node.clients.tracking.prefixes() > 0 {
+        let prefixes = node.clients.tracking.prefixes_now();
         for (_, key) in changed {
             changes.note(&prefixes, key, by);
         }
@@ -175,7 +175,7 @@ pub(in crate::command) fn update_caches(
         return OwnInvalidations::default();
     }
     let info = &session.info;
-    if node.tracking.prefixes() > 0 {
+    if node.clients.tracking.prefixes() > 0 {
         note_turn_changes(
             node,
             &mut thread.turn.borrow_mut(),
@@ -225,7 +225,7 @@ fn note_turn_changes(
     events: &Events,
     committed: &Committed<'_>,
 ) {
-    let now = node.tracking.prefixes_now();
+    let now = node.clients.tracking.prefixes_now();
     let notes = events.caches.iter();
     let mut asked = notes.filter_map(|note| match note {
         CacheNote::Asked {

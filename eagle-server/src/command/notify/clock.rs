@@ -83,7 +83,7 @@ impl Context<'_> {
         }
         // An LFU counter must grow only once for all attempts, and not for a new key.
         let is_left = (!policy.ranks_by_frequency() || self.node.keyspace.density().is_on())
-            && !self.node.monitors.is_on(Observer::Modifications)
+            && !self.node.clients.monitors.is_on(Observer::Modifications)
             && request.only_key().is_some()
             && request.entry.is(Traits::OF_VALUES)
             && !request.entry.is(Traits::ONLY_LOOKS);
@@ -139,7 +139,7 @@ impl Context<'_> {
     /// Updates the clocks of `keys`, unless the policy counts only modifications.
     #[inline]
     pub(in crate::command) fn note_uses<'k>(&self, keys: impl IntoIterator<Item = &'k [u8]>) {
-        if !self.node.monitors.is_on(Observer::Modifications) {
+        if !self.node.clients.monitors.is_on(Observer::Modifications) {
             let next = |clock| self.clock_after(clock);
             // The handler reports damage.
             let _ = try_undamaged(|| self.view.note_uses(self.db(), keys, next));

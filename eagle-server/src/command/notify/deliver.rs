@@ -84,7 +84,7 @@ impl Context<'_> {
 
     /// Publishes a message once this request is committed. Returns how many clients of this node get it.
     pub fn publish(&mut self, channel: &[u8], payload: &[u8], sharded: bool) -> usize {
-        let broker = &self.node.broker;
+        let broker = &self.node.clients.broker;
         let receivers = || match sharded {
             true => broker.shard_listeners(channel),
             false => broker.receivers(channel),
@@ -112,7 +112,12 @@ impl Context<'_> {
                 self.node,
                 guard,
                 (channel, payload, sharded),
-                |client, message| self.node.clients.send_lent(client, message, limits),
+                |client, message| {
+                    self.node
+                        .clients
+                        .registry
+                        .send_lent(client, message, limits)
+                },
             );
         }
         let receivers = receivers();
@@ -228,7 +233,7 @@ impl Context<'_> {
             return;
         }
         let met = self.view.take_met();
-        if self.node.keeps_expired(self.now_ms) || self.node.hands_over(&self.view) {
+        if self.node.keeps_expired() || self.node.hands_over(&self.view) {
             return;
         }
         if !met.fields.is_empty() && !self.config.dialect().leaves_expired_fields {
@@ -319,7 +324,7 @@ pub(in crate::command) fn deliver(
     events: Vec<Event>,
     guard: Option<PublishGuard<'_>>,
 ) {
-    let guard = guard.unwrap_or_else(|| node.broker.lock());
+    let guard = guard.unwrap_or_else(|| node.clients.broker.lock());
     let mut own: Vec<(Mark, Bytes)> = Vec::new();
     // Loaded once, not for each message, which may have many receivers.
     let config = node.config.load();
@@ -328,7 +333,7 @@ pub(in crate::command) fn deliver(
         .dialect()
         .own_messages_follow_reply
         .then(|| out.mark());
-    let source = match session.origin().has_run_before() {
+    let source = match session.origin.has_run_before() {
         true => EventSource::Replay,
         false => EventSource::Here,
     };
@@ -347,7 +352,7 @@ pub(in crate::command) fn deliver(
                     own.extend(earlier.into_iter().map(|message| (at, message)));
                     own.push((at, message));
                 } else {
-                    node.clients.send(client, message, limits);
+                    node.clients.registry.send(client, message, limits);
                 }
             },
         );
@@ -375,7 +380,7 @@ pub fn publish_event(node: &Node, class: EventClasses, db: u8, name: &'static st
 
 /// Sends a keyspace event of another node to the clients that subscribe to the events of all nodes.
 pub(in crate::command) fn deliver_event(node: &Node, channel: &[u8], payload: &[u8]) {
-    let (guard, source) = (node.broker.lock(), EventSource::Elsewhere);
+    let (guard, source) = (node.clients.broker.lock(), EventSource::Elsewhere);
     let to: Receipt<'_> = &mut |client, message| node.send(client, message);
     match KeyEvent::parse(channel, payload) {
         Some(event) => guard.publish_key_event(&event, source, to),
@@ -388,7 +393,7 @@ pub(in crate::command) fn send_all(node: &Node, notices: &[Notice]) {
     if notices.is_empty() {
         return;
     }
-    let guard = node.broker.lock();
+    let guard = node.clients.broker.lock();
     for notice in notices {
         send(
             node,
@@ -430,8 +435,8 @@ fn send_to_shard_channel(
         usage.bytes_out += message.len() as u64;
         to(client, message);
     });
-    if node.tap.is_open() && node.config.load().cluster.cluster_slot_stats_enabled {
-        node.slot_stats.add(key_slot(channel), usage);
+    if node.stats.tap.is_open() && node.config.load().cluster.cluster_slot_stats_enabled {
+        node.stats.slot_stats.add(key_slot(channel), usage);
     }
     count
 }
@@ -450,7 +455,7 @@ fn send(
             key,
             wanted,
         } => {
-            if node.broker.is_idle() {
+            if node.clients.broker.is_idle() {
                 return;
             }
             let mut digits = itoa::Buffer::new();
@@ -468,7 +473,7 @@ fn send(
                 guard.publish_key_event(&event(EventChannel::Keyevent), source, to);
             }
         }
-        Notice::Fields(_) if node.broker.is_idle() => {}
+        Notice::Fields(_) if node.clients.broker.is_idle() => {}
         Notice::Fields(event) => guard.publish_field_event(event, source, to),
         Notice::Message {
             channel,
@@ -558,7 +563,7 @@ pub fn publish_expired(
 pub fn deliver_published(node: &Node, channel: &[u8], payload: &[u8], sharded: bool) {
     let to: &mut dyn FnMut(&Arc<ClientInfo>, Bytes) =
         &mut |client, message| node.send(client, message);
-    let guard = node.broker.lock();
+    let guard = node.clients.broker.lock();
     if sharded {
         send_to_shard_channel(node, &guard, (channel, payload), |client, message| {
             to(client, message.clone());
@@ -571,12 +576,12 @@ pub fn deliver_published(node: &Node, channel: &[u8], payload: &[u8], sharded: b
 /// Ends the subscriptions to shard channels of slots that this node has lost. Clients that follow slots stay
 /// subscribed, through the new owner.
 pub fn follow_slots(node: &Node, is_lost: impl Fn(u16) -> bool) {
-    let kept = node.broker.lose_slots(
+    let kept = node.clients.broker.lose_slots(
         is_lost,
         |client| client.follows_slots.load(Ordering::Relaxed),
         &mut |client, message| node.send(client, message),
     );
     if !kept.is_empty() {
-        node.relay.adopt(kept.into_iter().map(Channel::from));
+        node.peers.relay.adopt(kept.into_iter().map(Channel::from));
     }
 }

@@ -120,9 +120,11 @@ pub(in crate::command) fn commit<'a>(
     view: &mut View<'a>,
     stream: &mut Stream,
 ) -> Committed<'a> {
-    if view.dirty() != 0 && node.slots_in_transfer.any() {
+    if view.dirty() != 0 && node.peers.slots_in_transfer.any() {
         cold_path();
-        node.slots_in_transfer.note_change(|slot| view.covers(slot));
+        node.peers
+            .slots_in_transfer
+            .note_change(|slot| view.covers(slot));
     }
     if !view.touched().is_empty() {
         cold_path();
@@ -143,7 +145,7 @@ fn tell_watchers(node: &Node, view: &View<'_>) {
         // change; otherwise it was missing already.
         let has_ended = ended.contains(touched) && view.find(*db, key).is_none();
         if !has_ended {
-            node.watch.touch(*db, key);
+            node.clients.watch.touch(*db, key);
         }
     }
 }

@@ -4,13 +4,14 @@ use super::deliver::{by_hash, publish_expired};
 use super::end::commit;
 use crate::command::request::blocking::post_ready;
 use crate::command::request::context::{Context, SLOTS_WAIT_MAX};
-use crate::node::{Thread, unix_ms};
+use crate::node::Thread;
+use eagle_base::clock::unix_ms;
 use eagle_core::store::{Access, FoundExpired, Guard, Locks, Worker, key_slot};
 
 impl Context<'_> {
     /// Returns true if another request has already expired a key by a clock reading that is later than this request's own.
     pub(in crate::command) fn is_behind_expiry(&self) -> bool {
-        self.node.expiry_clock.not_before(self.now_ms) != self.now_ms
+        self.node.storage.expiry_clock.not_before(self.now_ms) != self.now_ms
     }
 }
 
@@ -54,7 +55,7 @@ pub(in crate::command) fn remove_if_expired(
         .keyspace
         .view_with(locks, worker, guard, now_ms, SLOTS_WAIT_MAX);
     // A large key stays until the snapshots have taken it.
-    if node.keeps_expired(now_ms) || node.hands_over(&view) || !view.hand_over_piece(db, key) {
+    if node.keeps_expired() || node.hands_over(&view) || !view.hand_over_piece(db, key) {
         return;
     }
     // The view hides an expired key, but `remove` still deletes it. If the pool is full, that is done some other time.
@@ -80,7 +81,7 @@ fn remove_lapsed(
     let slot = [key_slot(key)];
     let access = Access::Slots(&slot);
     let mut view = node.keyspace.view(worker, guard, access, unix_ms());
-    if node.keeps_expired(unix_ms()) || node.hands_over(&view) || !view.hand_over_piece(db, key) {
+    if node.keeps_expired() || node.hands_over(&view) || !view.hand_over_piece(db, key) {
         return;
     }
     // If the pool is full, that is done some other time.

@@ -9,11 +9,14 @@ use rand::seq::IteratorRandom;
 /// Records a random key of some requests. Call it only while the node's tap is open.
 #[inline(never)]
 pub(in crate::command) fn sample(node: &Node, session: &Session, request: &Request<'_>) {
-    if !session.origin().is_client() || !node.tap.pass() || !rand::random_ratio(1, SAMPLED_ONE_IN) {
+    if !session.origin.is_client()
+        || !node.stats.tap.pass()
+        || !rand::random_ratio(1, SAMPLED_ONE_IN)
+    {
         return;
     }
-    let is_known = session.authenticated || node.acl.default_user().is_open();
+    let is_known = session.authenticated || node.clients.acl.default_user().is_open();
     if is_known && let Some(key) = request.keys().choose(&mut rand::rng()) {
-        node.tap.add(KeyName::new(session.db, key.name));
+        node.stats.tap.add(KeyName::new(session.db, key.name));
     }
 }

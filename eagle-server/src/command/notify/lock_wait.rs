@@ -3,7 +3,7 @@
 
 use crate::command::request::context::Flow;
 use crate::node::Thread;
-use crate::session::Session;
+use crate::session::{Origin, Session};
 use eagle_base::clock::unix_ms;
 use eagle_core::sync::waiting::waited_ns;
 
@@ -22,14 +22,14 @@ fn note(thread: &Thread, session: &mut Session, is_put_off: bool) {
         return session.lock_wait.note_blocked(blocked_ns);
     }
     let nanos = session.lock_wait.end() + blocked_ns;
-    if session.is_file {
+    if session.origin == Origin::File {
         session.lock_wait.end_turn();
     }
     thread.stats.lock_waits.add(1);
     thread.stats.lock_wait_ns.add(nanos);
     let threshold_ms = thread.with_config(|config| config.monitoring.latency_monitor_threshold);
     if threshold_ms != 0 {
-        let latency = &thread.node.latency;
+        let latency = &thread.node.stats.latency;
         latency.record(
             "lock-wait",
             unix_ms() / 1000,

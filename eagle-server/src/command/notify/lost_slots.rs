@@ -21,7 +21,7 @@ impl ServedSlots {
             std::mem::replace(&mut *self.0.lock(), (now.clone(), primary(topology)));
         lost.subtract(&now);
         if !lost.is_empty() {
-            node.watch.touch_slots(|slot| lost.contains(slot));
+            node.clients.watch.touch_slots(|slot| lost.contains(slot));
         }
         node.tell_caches(|tracking, to| {
             // Keys that were read through forwarding may have changed their node too.
@@ -34,7 +34,7 @@ impl ServedSlots {
                 tracking.invalidate_other_nodes(to);
             }
         });
-        node.relay.look();
+        node.peers.relay.look();
     }
 }
 

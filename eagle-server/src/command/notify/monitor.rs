@@ -35,7 +35,8 @@ impl Context<'_> {
     pub(in crate::command) fn show(&self, argv: &[&[u8]]) {
         let line = Bytes::from(self.line(argv));
         let node = self.node;
-        node.monitors
+        node.clients
+            .monitors
             .for_each(|client| node.send(client, line.clone()));
     }
 

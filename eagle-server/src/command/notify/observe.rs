@@ -14,7 +14,7 @@ impl Context<'_> {
     /// `is_again`: the command has begun before, with fewer locks.
     #[inline(never)]
     pub(in crate::command) fn observe_start(&mut self, request: &Request<'_>, is_again: bool) {
-        let monitors = &self.node.monitors;
+        let monitors = &self.node.clients.monitors;
         if monitors.any() && shown(request.entry) == Shown::Before && !is_again {
             self.show(request.argv);
         }
@@ -32,7 +32,7 @@ impl Context<'_> {
         reply_at: Mark,
         dirty: u64,
     ) {
-        let monitors = &self.node.monitors;
+        let monitors = &self.node.clients.monitors;
         if monitors.any() && shown(request.entry) == Shown::After {
             self.show(request.argv);
         }

@@ -2,7 +2,7 @@
 
 use super::context::{Again, Context};
 use super::errors::CommandError;
-use crate::node::services::UsedSlots;
+use crate::node::script_times::UsedSlots;
 use eagle_core::store::Steps;
 
 /// The node's closed gates: the number of each in `run/gates.rs`, and its error.

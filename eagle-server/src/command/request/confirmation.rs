@@ -70,7 +70,7 @@ impl Confirmation {
                 std::future::pending::<()>().await;
             }
         }
-        let durable = &self.thread.node.append_log.durable;
+        let durable = &self.thread.node.files.append_log.durable;
         if durable.is_awaited() {
             durable.until(position).await;
         }

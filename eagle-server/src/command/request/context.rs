@@ -127,7 +127,7 @@ pub struct Context<'a> {
 impl Context<'_> {
     #[inline]
     pub(crate) fn origin(&self) -> Origin {
-        self.session.origin()
+        self.session.origin
     }
 
     /// Puts the effects of the command that has ended into the stream of changes; itself, if it `has_changed` something
@@ -161,7 +161,7 @@ impl Context<'_> {
     pub(in crate::command) fn collation(&self) -> Option<Arc<Collation>> {
         match self.config.process.locale_collate.is_empty() {
             true => None,
-            false => self.node.services().collation.load_full(),
+            false => self.node.process.collation.load_full(),
         }
     }
 
@@ -283,7 +283,7 @@ impl Context<'_> {
 /// Replies an error, and counts it.
 pub(in crate::command) fn reply_error(thread: &Thread, out: &mut Writer, error: &CommandError) {
     thread.stats.error_replies.add(1);
-    thread.node.errors.record(error.code());
+    thread.node.stats.errors.record(error.code());
     match error.in_name_of(|| thread.node.config.load().product().title) {
         Some(text) => out.error(text),
         None => out.error(error.as_bytes()),

@@ -55,7 +55,7 @@ impl Context<'_> {
             None => (own, RESTARTS),
             Some(Cursor { tag, position }) => match position & RESTARTS {
                 _ if tag == own => (tag, position),
-                0 if self.node.following.is_replica() => (tag, position),
+                0 if self.node.replication.following.is_replica() => (tag, position),
                 left => (own, left.saturating_sub(1)),
             },
         };

@@ -19,7 +19,7 @@ impl Context<'_> {
 
     /// Adds to the count.
     pub fn note_lazyfreed(&self, objects: u64) {
-        self.node.lazyfreed.add_shared(objects);
+        self.node.stats.lazyfreed.add_shared(objects);
     }
 
     /// About how many allocations Redis would need for the value.

@@ -63,8 +63,8 @@ impl<'a> Context<'a> {
             && !self.node.keyspace.seals().may_unwind()
             && self.session.reply == ReplyMode::On
             && self.out.bytes_max() == usize::MAX
-            && !self.node.tap.is_open()
-            && !self.node.monitors.is_observed()
+            && !self.node.stats.tap.is_open()
+            && !self.node.clients.monitors.is_observed()
     }
 
     /// Replies a string value, or null.

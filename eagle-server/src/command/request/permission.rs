@@ -280,7 +280,7 @@ pub(in crate::command) fn told<'e>(
     static NO_AUTH: CommandError = errors::NO_AUTH;
     let must_log_in = config.dialect().login_comes_first
         && !session.authenticated
-        && !node.acl.default_user().is_open()
+        && !node.clients.acl.default_user().is_open()
         && !entry.is_some_and(|entry| entry.has(Flags::NO_AUTH));
     if must_log_in { &NO_AUTH } else { error }
 }
@@ -503,7 +503,8 @@ fn note(
         client: line.trim_end().to_owned(),
     };
     let len_max = node.config.load().security.acllog_max_len;
-    node.acl
+    node.clients
+        .acl
         .log
         .add(entry, usize::try_from(len_max).unwrap_or(usize::MAX));
 }

@@ -58,6 +58,7 @@ impl<'a, 'b> Dispatch<'a, 'b> {
 
     pub fn end_transaction(&mut self) {
         let node = &self.batch.thread.node;
-        self.session.discard(&node.watch, node.keyspace.watchers());
+        self.session
+            .discard(&node.clients.watch, node.keyspace.watchers());
     }
 }

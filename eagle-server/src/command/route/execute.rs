@@ -64,7 +64,7 @@ pub(in crate::command) fn execute(
     if !batch.ready.is_empty() {
         cold_path();
         // No client was known to wait when the request got its locks.
-        thread.node.blocked.post(batch.ready.drain(..));
+        thread.node.clients.blocked.post(batch.ready.drain(..));
     }
     flow
 }

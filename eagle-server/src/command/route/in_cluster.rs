@@ -39,7 +39,7 @@ pub(super) fn is_settled(
     let is_settled = match request.only_slot() {
         Some(slot) => {
             topology.is_settled(slot)
-                || !session.origin().is_routed() && !topology.is_open_in_shard(slot)
+                || !session.origin.is_routed() && !topology.is_open_in_shard(slot)
         }
         None => {
             !request.is(Traits::SEARCHES)
@@ -154,7 +154,7 @@ impl<'b> Dispatch<'_, 'b> {
         }
         // A search must find the client's earlier writes at other nodes, and needs the cluster's present definitions.
         if request.is(Traits::SEARCHES)
-            && session.origin().is_routed()
+            && session.origin.is_routed()
             && (session.order.under_way() > 0 || spreading::must_wait(batch.thread, topology))
         {
             return Ok(Place::Elsewhere(WAIT));

@@ -6,9 +6,10 @@ use crate::command::notify::deliver::send_all;
 use crate::command::notify::end::commit;
 use crate::command::request::blocking::post_ready;
 use crate::command::request::event::Notice;
-use crate::node::{Node, Thread, unix_ms};
+use crate::node::{Node, Thread};
 use crate::session::ClientInfo;
 use bytes::Bytes;
+use eagle_base::clock::unix_ms;
 use eagle_base::propagation::Stream;
 use eagle_core::store::{Access, View, Worker};
 

@@ -94,9 +94,9 @@ pub(in crate::command) fn run_request(
         false => Origin::Primary,
     };
     let outer = cx.origin();
-    cx.session.set_origin(origin);
+    cx.session.origin = origin;
     nested::call(cx, Caller::Archive, &request);
-    cx.session.set_origin(outer);
+    cx.session.origin = outer;
     let error = cx.out.since(reply_at).strip_prefix(b"-");
     let error = error.map(|error| errors::one_line(error.trim_ascii_end()));
     cx.out.truncate(reply_at);

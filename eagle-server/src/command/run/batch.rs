@@ -7,9 +7,9 @@ use crate::command::request::event::Events;
 use crate::command::request::permission;
 use crate::command::request::spec::Traits;
 use crate::command::request::table::Entry;
-use crate::node::{Thread, unix_ms};
+use crate::node::Thread;
 use crate::session::{ReadyKey, Session};
-use eagle_base::clock::{Moment, steady_ms};
+use eagle_base::clock::{Moment, steady_ms, unix_ms};
 use eagle_base::config::Snapshot;
 use eagle_base::propagation::Stream;
 use eagle_core::resp::Writer;
@@ -174,7 +174,7 @@ impl<'a> Batch<'a> {
     /// request may arrive during the wait.
     #[inline]
     pub(crate) fn await_stream(&mut self) {
-        let following = &self.thread.node.following;
+        let following = &self.thread.node.replication.following;
         if following.is_replica() {
             // The thread that applies the stream may need the slot that this batch still has locked.
             self.end_passed_on();
@@ -214,7 +214,7 @@ pub(in crate::command) fn refuse(
     if let Some(entry) = entry {
         batch.thread.stats.commands[entry.id].rejected.add(1);
         if entry.is(Traits::RUNS_QUEUE) {
-            session.discard(&node.watch, node.keyspace.watchers());
+            session.discard(&node.clients.watch, node.keyspace.watchers());
             reply_error(batch.thread, out, &errors::exec_aborted(error));
             return;
         }

@@ -26,9 +26,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// The most threads of each kind (bulk, transfer). More would slow down each other, and the threads that serve clients.
-pub const THREADS_MAX: usize = 2;
-
 /// Payloads of at least this size are worth another thread.
 pub const PAYLOAD_BYTES_MIN: usize = 64 << 10;
 
@@ -38,7 +35,7 @@ pub(in crate::command) async fn run<T: Send + 'static>(
     node: &Arc<Node>,
     work: impl FnOnce(&Arc<Node>, &mut Worker) -> T + Send + 'static,
 ) -> Option<T> {
-    run_as_one_of(&node.bulk_threads, node, work).await
+    run_as_one_of(&node.process.bulk_threads, node, work).await
 }
 
 /// Like `run`, for work that marks slots as in transfer. A [change] blocks its thread while it waits for such slots, so
@@ -47,7 +44,7 @@ pub(in crate::command) async fn run_in_transfer<T: Send + 'static>(
     node: &Arc<Node>,
     work: impl FnOnce(&Arc<Node>, &mut Worker) -> T + Send + 'static,
 ) -> Option<T> {
-    run_as_one_of(&node.transfer_threads, node, work).await
+    run_as_one_of(&node.peers.transfer_threads, node, work).await
 }
 
 async fn run_as_one_of<T: Send + 'static>(
@@ -140,12 +137,12 @@ pub(in crate::command) fn change(
         let client = Some(&*author.client);
         let (done, mut stale) =
             apply::apply_on(node, worker, slots, client, |view, stream, notices| {
-                let may_write =
-                    !node.slots_in_transfer.any_of(slots) && node.pause.present().is_none();
+                let may_write = !node.peers.slots_in_transfer.any_of(slots)
+                    && node.clients.pause.present().is_none();
                 may_write.then(|| work(view, stream, notices))
             });
         let Some(mut reply) = done else {
-            if node.shutdown.is_requested() {
+            if node.process.shutdown.is_requested() {
                 return SHUTTING_DOWN.into();
             }
             std::thread::sleep(WAIT);

@@ -20,7 +20,7 @@ use crate::command::request::context::{Again, Context, Flow};
 use crate::command::request::spec::Traits;
 use crate::command::request::table::Entry;
 use crate::node::Thread;
-use crate::session::Session;
+use crate::session::{Origin, Session};
 use eagle_core::resp::{Mark, Writer};
 use eagle_core::store::View;
 use std::hint::cold_path;
@@ -64,7 +64,7 @@ pub(in crate::command) fn execute_locked<'b>(
     if is_shared {
         thread.stats.shared_changes.add(1);
     }
-    batch.now_ms = thread.node.expiry_clock.not_before(batch.now_ms);
+    batch.now_ms = thread.node.storage.expiry_clock.not_before(batch.now_ms);
     let (guard, now_ms, wait_max, mark) = (batch.guard, batch.now_ms, locked.wait_max, out.mark());
     let keyspace = &thread.node.keyspace;
     // Creates the view and does nothing else: it is large, and so it is created in place.
@@ -128,13 +128,13 @@ fn stopped_meanwhile(
 ) -> Option<Flow> {
     let node = &*batch.thread.node;
     if gates::is_follower(node)
-        && !session.origin().has_run_before()
+        && !session.origin.has_run_before()
         && gates::check_client(node, &batch.config, session, request).is_err()
     {
         // The next attempt is refused or redirected.
         return Some(PUT_OFF);
     }
-    let in_transfer = &node.slots_in_transfer;
+    let in_transfer = &node.peers.slots_in_transfer;
     if in_transfer.any() && request.is(Traits::MAY_WRITE) {
         cold_path();
         let is_held = match plan.slots() {
@@ -150,7 +150,7 @@ fn stopped_meanwhile(
         cold_path();
         return Some(flow);
     }
-    if session.info.is_killed() && session.origin().is_client() {
+    if session.info.is_killed() && session.origin.is_client() {
         cold_path();
         session.closing = true;
         return Some(Flow::Done);
@@ -189,7 +189,7 @@ pub(super) fn in_context<'a, T>(
     work: impl FnOnce(&mut Context<'a>, &mut Mark) -> T,
 ) -> (T, Option<Box<DeferredEvents>>) {
     let thread = batch.thread;
-    let is_logged = thread.node.keeps_stream() && !session.is_file;
+    let is_logged = thread.node.keeps_stream() && session.origin != Origin::File;
     batch.effects.begin(is_logged);
     batch.stream.begin(is_logged);
     debug_assert!(batch.events.is_empty(), "the last request has ended");

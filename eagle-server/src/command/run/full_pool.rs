@@ -32,7 +32,9 @@ pub(super) fn put_off(cx: &mut Context<'_>, entry: &Entry) {
     let keyspace = &cx.node.keyspace;
     let is_futile = match cx.session.granted {
         Some(demand) => demand.is_last,
-        None => cx.node.pressure.is_exhausted(keyspace.used_bytes()) && !keyspace.has_trash(),
+        None => {
+            cx.node.storage.pressure.is_exhausted(keyspace.used_bytes()) && !keyspace.has_trash()
+        }
     };
     if !is_futile && may_run_twice(entry) && cx.session.may_repeat_request() {
         cx.again = Some(Again::WithRoom);
@@ -91,9 +93,9 @@ pub(in crate::command) fn refusal(
     let (keyspace, lack) = (&node.keyspace, node.keyspace.lack());
     // A large request that does not fit does not prove the pool full for small ones.
     if demand.is_some() && keyspace.headroom().is_short() {
-        node.pressure.note_exhausted(keyspace.used_bytes());
+        node.storage.pressure.note_exhausted(keyspace.used_bytes());
     }
-    node.tell_of_full_pool(lack, now_ms);
+    node.tell_of_full_pool(lack);
     let reason = pressure::reason(lack);
     CommandError::owned(format!("{}: {reason}", errors::POOL_FULL.text()))
 }

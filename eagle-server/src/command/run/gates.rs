@@ -53,14 +53,14 @@ const GATES: [Gate; 10] = [
         applies: |request, _| request.has(Flags::WRITE),
         refusal: |node, config| {
             let is_read_only = config.replication.replica_read_only || node.is_standby();
-            (node.following.is_replica() && is_read_only).then_some(errors::READ_ONLY)
+            (node.replication.following.is_replica() && is_read_only).then_some(errors::READ_ONLY)
         },
     },
     Gate {
         applies: |request, _| !request.has(Flags::STALE),
         refusal: |node, config| {
-            let is_stale =
-                !config.replication.replica_serve_stale_data && !node.following.link()?.is_up();
+            let is_stale = !config.replication.replica_serve_stale_data
+                && !node.replication.following.link()?.is_up();
             is_stale.then_some(errors::PRIMARY_DOWN)
         },
     },
@@ -77,21 +77,21 @@ const GATES: [Gate; 10] = [
     },
     Gate {
         applies: |request, _| request.has(Flags::NO_ASYNC_LOADING),
-        refusal: |node, _| node.loading.is_aside().then_some(errors::LOADING),
+        refusal: |node, _| node.files.loading.is_aside().then_some(errors::LOADING),
     },
     Gate {
         applies: |request, config| {
             let served = config.dialect().also_served_while_loading;
             !request.has(Flags::LOADING) && !served.contains(&&*request.entry.full_name)
         },
-        refusal: |node, _| node.loading.is_shown().then_some(errors::LOADING),
+        refusal: |node, _| node.files.loading.is_shown().then_some(errors::LOADING),
     },
 ];
 
 /// Whether only a primary or an archive may be allowed to write here.
 #[inline(always)]
 pub(super) fn is_follower(node: &Node) -> bool {
-    node.following.is_replica() || node.is_standby()
+    node.replication.following.is_replica() || node.is_standby()
 }
 
 #[inline(always)]
@@ -99,8 +99,8 @@ pub(in crate::command) fn any_may_be_closed(node: &Node, config: &Config) -> boo
     node.has_disk_trouble()
         || config.replication.min_replicas_to_write != 0
         || is_follower(node)
-        || node.loading.is_aside()
-        || node.loading.is_shown()
+        || node.files.loading.is_aside()
+        || node.files.loading.is_shown()
 }
 
 /// Checks a client's request against the present state. At a replica that forwards, two requests do not count as the writes that they
@@ -114,7 +114,7 @@ pub(in crate::command) fn check_client(
 ) -> Result<(), CommandError> {
     check(node, config, request).or_else(|error| {
         let forwards = node.cluster.is_some()
-            && node.following.is_replica()
+            && node.replication.following.is_replica()
             && routing::is_on(config, session);
         let is_aborted = request.is(Traits::RUNS_QUEUE)
             && session.multi.as_ref().is_some_and(|multi| multi.aborted);

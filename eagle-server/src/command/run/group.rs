@@ -45,5 +45,5 @@ pub(super) fn admits(cx: &Context<'_>, entry: &Entry, bytes: usize, reply_at: Ma
         && bytes.max(cx.view.uncommitted_bytes() as usize) <= BYTES_MAX
         && cx.events.is_empty()
         && cx.ready.is_empty()
-        && !cx.node.slots_in_transfer.any()
+        && !cx.node.peers.slots_in_transfer.any()
 }

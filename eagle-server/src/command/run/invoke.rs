@@ -156,7 +156,7 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, start: Start<'_>) -> Flow
         cold_path();
         cx.remember_reads(request);
     }
-    let is_observed = cx.node.monitors.is_observed();
+    let is_observed = cx.node.clients.monitors.is_observed();
     if is_observed {
         cold_path();
         cx.observe_start(request, is_again);
@@ -175,7 +175,7 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, start: Start<'_>) -> Flow
     }
     if cx.view.saw_expired() || cx.view.has_met() {
         cold_path();
-        cx.node.expiry_clock.note(cx.now_ms);
+        cx.node.storage.expiry_clock.note(cx.now_ms);
     }
     if !cx.view.may_write() && cx.again.is_none() && must_lock(cx, request) {
         cold_path();
@@ -283,7 +283,7 @@ fn call_guarded(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
     let entry = request.entry;
     let only_reads =
         entry.has(Flags::READONLY) && !entry.has(Flags::MAY_REPLICATE) && !entry.runs_script();
-    let may_fail = only_reads && cx.node.paging.is_on();
+    let may_fail = only_reads && cx.node.storage.paging.is_on();
     let mut call = || {
         try_undamaged(|| (entry.command.handler)(cx, Args::new(request.argv, entry.name_words())))
     };

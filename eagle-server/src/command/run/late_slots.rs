@@ -53,7 +53,7 @@ pub(super) fn extend(cx: &mut Context<'_>, slot: Option<u16>, has_variables: boo
     }
     let mut is_locked = lock(cx, slot, has_variables);
     let mut held = Cow::from(slot.as_slice());
-    while is_locked && let Some(wider) = cx.node.blocked.destinations.widen(&held) {
+    while is_locked && let Some(wider) = cx.node.clients.blocked.destinations.widen(&held) {
         is_locked = wider
             .iter()
             .all(|slot| lock(cx, Some(*slot), has_variables));

@@ -199,8 +199,12 @@ pub(super) fn lock_alone<'b>(
 ) -> Option<SlotLocks<'b>> {
     let node: &'b Node = &batch.thread.node;
     let keyspace = &node.keyspace;
-    let with_destinations =
-        |slots: &[u16]| node.blocked.destinations.lock(keyspace, slots, wait_max);
+    let with_destinations = |slots: &[u16]| {
+        node.clients
+            .blocked
+            .destinations
+            .lock(keyspace, slots, wait_max)
+    };
     let locks = match (plan, request.only_key()) {
         (Plan::LockFree, key) => {
             if key.is_none() {
@@ -246,7 +250,7 @@ pub(super) fn lock_alone<'b>(
 #[inline]
 fn may_share(node: &Node, request: &Request<'_>) -> bool {
     let entry = request.entry;
-    entry.has(Flags::WRITE) && !entry.has(Flags::BLOCKING) && !node.monitors.any()
+    entry.has(Flags::WRITE) && !entry.has(Flags::BLOCKING) && !node.clients.monitors.any()
 }
 
 /// Returns the slot to lock for a script that declares no keys. Such a script must lock some slot, so that a thread that locks all slots

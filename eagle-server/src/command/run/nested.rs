@@ -70,7 +70,10 @@ fn note_peak(cx: &Context<'_>) {
     const NOTED_BYTES_MIN: u64 = 64 << 10;
     let taken = cx.view.taken_bytes();
     if taken >= NOTED_BYTES_MIN {
-        cx.node.used_peak.note(cx.node.bounded_bytes() + taken);
+        cx.node
+            .stats
+            .used_peak
+            .note(cx.node.bounded_bytes() + taken);
     }
 }
 

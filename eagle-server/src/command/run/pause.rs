@@ -5,7 +5,7 @@ use crate::command::request::Request;
 use crate::command::request::context::{Flow, Hold};
 use crate::command::request::spec::{Flags, Traits};
 use crate::node::Node;
-use crate::session::{PauseMode, Session};
+use crate::session::{Origin, PauseMode, Session};
 use eagle_base::clock::steady_ms;
 use eagle_base::config::Config;
 use std::sync::atomic::Ordering;
@@ -20,7 +20,7 @@ pub(in crate::command) fn pause(
     session: &Session,
     request: &Request<'_>,
 ) -> Option<Flow> {
-    let (until_ms, mode) = batch.thread.node.pause.present()?;
+    let (until_ms, mode) = batch.thread.node.clients.pause.present()?;
     held_by(until_ms, mode, session, request)
 }
 
@@ -35,7 +35,7 @@ fn held_by(
     // A queued command does nothing yet, and CLIENT UNPAUSE must get through.
     let exempt = (session.in_multi() && !request.is(Traits::RUNS_QUEUE))
         || session.info.is_replica.load(Ordering::Relaxed)
-        || session.is_file
+        || session.origin == Origin::File
         || request.is(Traits::ENDS_PAUSE);
     let weakest = if writes {
         PauseMode::Write

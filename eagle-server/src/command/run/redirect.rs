@@ -11,7 +11,7 @@ use crate::node::Thread;
 use crate::session::{ClientInfo, Session};
 use eagle_base::config::Config;
 use eagle_cluster::route::{
-    DOWN, DOWN_READ_ONLY, Route, RoutedCommand, TRY_AGAIN, redirection_for, route_joining,
+    DOWN, DOWN_READ_ONLY, Route, RoutedCommand, TRY_AGAIN, redirection, route,
 };
 use eagle_cluster::{Entrance, Topology};
 use eagle_core::store::{DATABASES_MAX, SLOTS, View};
@@ -41,7 +41,7 @@ pub(in crate::command) fn decide(
     request: &Request<'_>,
     view: &View<'_>,
 ) -> Route {
-    if !session.origin().is_routed() {
+    if !session.origin.is_routed() {
         return Route::Here;
     }
     let mut home = None;
@@ -182,7 +182,7 @@ fn by_slots(
         allow_shard_channels_when_down: config.cluster.cluster_allow_pubsubshard_when_down,
     };
     let commands = || in_databases(config, request.commands(), session.db);
-    let route = route_joining(topology, &command, joins_slots(config, session), || {
+    let route = route(topology, &command, joins_slots(config, session), || {
         let (mut missing, mut count) = (0, 0);
         for (db, command) in commands() {
             for word in command
@@ -227,7 +227,7 @@ pub(in crate::command) fn refusal(
         return CommandError::new(error);
     }
     thread.stats.redirects.add(1);
-    let redirection = redirection_for(topology, decision, entrance(client));
+    let redirection = redirection(topology, decision, entrance(client));
     CommandError::owned(redirection.unwrap_or_default())
 }
 

@@ -58,7 +58,8 @@ pub(in crate::command) fn may_choose(config: &Config, session: &Session) -> bool
 
 /// Whether a write got `error` only because locked slots delay this node's promotion to primary. The cluster routes writes here already.
 pub(in crate::command) fn awaits_promotion(node: &Node, error: &CommandError) -> bool {
-    *error == errors::READ_ONLY && (node.following.is_recast() || !node.following.is_replica())
+    *error == errors::READ_ONLY
+        && (node.replication.following.is_recast() || !node.replication.following.is_replica())
 }
 
 /// How the client's requests are to be answered.
@@ -147,8 +148,8 @@ pub(in crate::command) fn scope_events(
 
 /// Makes the relay subscribe at other nodes, for a client that wants their keyspace events.
 pub(in crate::command) fn listen_elsewhere(node: &Node, client: &Arc<ClientInfo>) {
-    node.event_listeners.add(client);
-    node.relay.look();
+    node.peers.event_listeners.add(client);
+    node.peers.relay.look();
 }
 
 /// The error for a command about the keys of all nodes inside a transaction or a script.

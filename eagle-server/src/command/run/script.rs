@@ -210,7 +210,7 @@ fn reply(cx: &mut Context<'_>, finished: Finished, protocol: Protocol) {
 
 pub(super) fn note_error(cx: &Context<'_>, error: &CommandError) {
     cx.thread.stats.error_replies.add(1);
-    cx.node.errors.record(error.code());
+    cx.node.stats.errors.record(error.code());
 }
 
 /// Whether the script may run at all.

@@ -65,7 +65,7 @@ impl ScriptHost<'_, '_> {
         if !self.is_logged {
             self.cx.stream.rewind(&stream);
             if entry.has(Flags::WRITE) {
-                self.cx.node.append_log.note_unlogged_write();
+                self.cx.node.files.append_log.note_unlogged_write();
             }
         }
         std::mem::swap(self.cx.out, &mut self.scratch);

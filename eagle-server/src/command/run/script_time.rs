@@ -40,7 +40,7 @@ pub(in crate::command) fn read(cx: &mut Context<'_>) -> Duration {
 #[inline]
 pub(super) fn record(node: &Node, compound: &Compound) {
     if let Some((_, last_us)) = compound.times_us {
-        let times = &node.services().script_times;
+        let times = &node.storage.script_times;
         times.record(&compound.used_slots, last_us);
     }
 }
@@ -50,7 +50,7 @@ pub(super) fn is_overtaken(cx: &Context<'_>, slot: Option<u16>) -> bool {
     let Some((first_us, _)) = cx.compound.as_ref().and_then(|all| all.times_us) else {
         return false;
     };
-    let other_us = cx.node.services().script_times.latest_us(slot);
+    let other_us = cx.node.storage.script_times.latest_us(slot);
     // A time in the future means that the clock was set back. Running again would not help then.
     other_us > first_us && u128::from(other_us) <= clock().as_micros()
 }

@@ -114,7 +114,7 @@ pub(super) fn lock<'b>(
         batch.look_at_clock(session.db);
         return look();
     }
-    let destinations = &batch.thread.node.blocked.destinations;
+    let destinations = &batch.thread.node.clients.blocked.destinations;
     let locks = destinations.lock(keyspace, &[slot], wait_max)?;
     batch.look_at_clock(session.db);
     let section = keyspace.section(locks, worker);

@@ -24,9 +24,8 @@ use crate::command::request::{keys, permission};
 use crate::command::run::batch::Batch;
 use crate::command::run::routing;
 use crate::command::service::headroom;
-use crate::node::unix_ms;
 use crate::session::{CachingFlags, ReplyMode, Session};
-use eagle_base::clock::Moment;
+use eagle_base::clock::{Moment, unix_ms};
 use eagle_cluster::lossless::Admission;
 use eagle_core::resp::Mark;
 use eagle_core::store::{Access, HashedKey, Locks, Section};
@@ -98,11 +97,11 @@ pub(in crate::command) fn may_begin(
         && is_plain(request.entry)
         && session.reply == ReplyMode::On
         && !(session.asking || session.caching_said || session.imports)
-        && (session.origin().is_client() || group::is_short_write(request.entry))
+        && (session.origin.is_client() || group::is_short_write(request.entry))
         && session.demand.is_none()
         && session.order.under_way() == 0
-        && !node.monitors.any()
-        && !node.paging.is_on()
+        && !node.clients.monitors.any()
+        && !node.storage.paging.is_on()
         && !node.keyspace.has_claims()
         && !(is_forwarded
             && (session.info.caching.flags().has(CachingFlags::ON)
@@ -186,7 +185,7 @@ pub(super) fn go_on<'a>(
             if writes && held.section.is_none() && cx.node.keyspace.may_expire(cx.db()) {
                 cx.now_ms = unix_ms();
             }
-            cx.now_ms = cx.node.expiry_clock.not_before(cx.now_ms);
+            cx.now_ms = cx.node.storage.expiry_clock.not_before(cx.now_ms);
             cx.view.set_now_ms(cx.now_ms);
         }
         cx.view.know(key);
@@ -212,7 +211,7 @@ pub(super) fn go_on<'a>(
         if let Some(carried) = cx.stream.carried() {
             carried.join(sent);
         }
-        if cx.node.tap.is_open() {
+        if cx.node.stats.tap.is_open() {
             hot_keys::sample(cx.node, cx.session, &request);
             count_for_slot(cx, key.slot(), since, bytes, *reply_at);
         }
@@ -225,7 +224,7 @@ pub(super) fn go_on<'a>(
         }
     }
     series.now_ms.set(cx.now_ms);
-    let counts = &cx.node.services().series_counts;
+    let counts = &cx.node.stats.series_counts;
     counts.add(cx.session.info.id, series.ran() as u64, joined);
     flow
 }
@@ -238,7 +237,10 @@ fn count_for_slot(cx: &mut Context<'_>, slot: u16, since: Moment, bytes: usize, 
         return;
     };
     let bytes_out = match cx.origin().is_client() {
-        true => cx.out.since(reply_at).len() + cx.stream.end_request() * cx.node.replicas.len(),
+        true => {
+            cx.out.since(reply_at).len()
+                + cx.stream.end_request() * cx.node.replication.replicas.len()
+        }
         // The primary is still importing the slot.
         false if !cx.thread.topology(cluster).is_my_primarys(slot) => return,
         false => 0,
@@ -248,7 +250,7 @@ fn count_for_slot(cx: &mut Context<'_>, slot: u16, since: Moment, bytes: usize, 
         bytes_in: bytes as u64,
         bytes_out: bytes_out as u64,
     };
-    cx.node.slot_stats.add(slot, usage);
+    cx.node.stats.slot_stats.add(slot, usage);
 }
 
 /// The command with this name, if it may follow that of `cx`.
@@ -328,7 +330,7 @@ fn may_change(cx: &Context<'_>, key: &HashedKey<'_>) -> bool {
     let (node, keyspace) = (cx.node, &cx.node.keyspace);
     !keyspace.awaited().covers(key.key())
         && !keyspace.snapshot_is_on()
-        && !node.slots_in_transfer.any()
+        && !node.peers.slots_in_transfer.any()
         && (cx.origin().has_run_before() || !gates::is_follower(node))
         && !node.has_disk_trouble()
         && !(are_indexes_behind(node, &cx.config) && keyspace.journal_covers(key.key()))
@@ -374,8 +376,8 @@ fn is_undisturbed(cx: &Context<'_>, series: &Series<'_>) -> bool {
     let (node, client) = (cx.node, &*cx.session.info);
     node.config.shared().version() == series.config_version.get()
         && has_same_topology(cx, series)
-        && node.pause.present().is_none()
-        && !node.monitors.any()
+        && node.clients.pause.present().is_none()
+        && !node.clients.monitors.any()
         && !client.is_killed()
         && client.outbox.bytes() == 0
         && cx.out.len() < REPLY_BYTES_MAX

@@ -19,7 +19,7 @@ use crate::node::Thread;
 use crate::session::{Answer, PauseMode, ReadyKey, Session, Waiter, distinct_keys, has_hung_up};
 use eagle_base::clock::{Moment, unix_ms};
 use eagle_cluster::Topology;
-use eagle_cluster::route::{DOWN, Route, UNBOUND, redirection_for};
+use eagle_cluster::route::{DOWN, Route, UNBOUND, redirection};
 use eagle_core::resp::Writer;
 use eagle_core::store::{Access, Kind, Section, Turn, View, key_slot};
 use smallvec::SmallVec;
@@ -43,7 +43,7 @@ pub(in crate::command) fn serve(batch: &mut Batch<'_>, section: &Section<'_>) {
     while !batch.ready.is_empty() {
         for (db, key) in distinct_keys(std::mem::take(&mut batch.ready)) {
             if !serve_key(batch, section, (db, &key), &mut answers) {
-                batch.thread.node.blocked.post([(db, key)]);
+                batch.thread.node.clients.blocked.post([(db, key)]);
             }
         }
     }
@@ -77,7 +77,7 @@ fn serve_key(
     let mut after = 0;
     let kind_in = |view: &View<'_>, key: &[u8]| view.find(db, key)?.value_type().kind();
     let prefers_first = node.dialect().blocked_pop_prefers_first_key;
-    while let Some(waiter) = node.blocked.next(db, key, after, found) {
+    while let Some(waiter) = node.clients.blocked.next(db, key, after, found) {
         let Some(task) = waiter.task.downcast_ref::<Task>() else {
             return true;
         };
@@ -88,8 +88,8 @@ fn serve_key(
         let slots = task.slots(key);
         let now_ms = unix_ms();
         if !section.covers(&slots)
-            || node.pause.present().is_some()
-            || node.slots_in_transfer.any_of(&slots)
+            || node.clients.pause.present().is_some()
+            || node.peers.slots_in_transfer.any_of(&slots)
         {
             return false;
         }
@@ -110,7 +110,7 @@ fn serve_key(
         // As in a new request, the first key that exists serves the client, or gives it WRONGTYPE.
         let exists = |other: &&[u8]| {
             let slot = [key_slot(other)];
-            !node.slots_in_transfer.any_of(&slot)
+            !node.peers.slots_in_transfer.any_of(&slot)
                 && section.extend(&slot, EARLIER_KEY_WAIT_MAX)
                 && view.peek(db, other).is_some()
         };
@@ -140,7 +140,7 @@ fn serve_key(
         found = Some(left);
         let bytes = out.overflow_bytes();
         if let Some(bytes) = bytes {
-            node.clients.end_unbuilt(&waiter.client, bytes);
+            node.clients.registry.end_unbuilt(&waiter.client, bytes);
         }
         match served {
             Some(Served::Done) => {
@@ -148,11 +148,11 @@ fn serve_key(
                     reply: out.take().into(),
                     closing: bytes.is_some(),
                 };
-                let client = claim.leave(&node.blocked, node.keyspace.awaited());
+                let client = claim.leave(&node.clients.blocked, node.keyspace.awaited());
                 answers.0.extend(client.map(|client| (client, answer)));
             }
             Some(Served::Waits) => drop(claim),
-            None => drop(claim.leave(&node.blocked, node.keyspace.awaited())),
+            None => drop(claim.leave(&node.clients.blocked, node.keyspace.awaited())),
         }
     }
     true
@@ -214,12 +214,12 @@ fn run_task(
 pub async fn serve_posted(thread: Rc<Thread>) {
     let node = thread.node.clone();
     loop {
-        node.blocked.posted().await;
-        if node.pause.present().is_some() {
-            node.services().turns.posted_keys.lock().end();
+        node.clients.blocked.posted().await;
+        if node.clients.pause.present().is_some() {
+            node.storage.turns.posted_keys.lock().end();
         }
-        node.pause.outlast(PauseMode::Write).await;
-        let (ready, recheck) = node.blocked.take_posted();
+        node.clients.pause.outlast(PauseMode::Write).await;
+        let (ready, recheck) = node.clients.blocked.take_posted();
         if recheck {
             send_away(&thread);
         }
@@ -230,12 +230,12 @@ pub async fn serve_posted(thread: Rc<Thread>) {
 }
 
 fn serve_unlocked(thread: &Rc<Thread>, ready: Vec<ReadyKey>) {
-    let (keyspace, blocked) = (&thread.node.keyspace, &thread.node.blocked);
+    let (keyspace, blocked) = (&thread.node.keyspace, &thread.node.clients.blocked);
     let guard = keyspace.pin();
     let mut batch = Batch::new(thread, &guard);
     // Serving blocked clients needs slot locks. All worker threads share one place in the lock queue for this job, because any of them may
     // make the next attempt.
-    let posted_turn = &thread.node.services().turns.posted_keys;
+    let posted_turn = &thread.node.storage.turns.posted_keys;
     let mut turn: Turn = std::mem::take(&mut posted_turn.lock());
     let (mut missed, mut wait_max) = (Vec::new(), turn::wait_max(thread, &turn));
     let waited = wait_max;
@@ -267,7 +267,7 @@ fn send_away(thread: &Thread) {
         return;
     };
     let topology = cluster.topology();
-    for waiter in node.blocked.all() {
+    for waiter in node.clients.blocked.all() {
         let error = match waiter.task.downcast_ref::<Abroad>() {
             Some(abroad) => abroad.refusal(&topology),
             None => refusal(&topology, &waiter),
@@ -297,7 +297,7 @@ fn refusal(topology: &Topology, waiter: &Waiter) -> Option<CommandError> {
     let Some(owner) = topology.owner(slot) else {
         return Some(CommandError::new(UNBOUND));
     };
-    redirection_for(
+    redirection(
         topology,
         Route::Moved(slot, owner),
         entrance(&waiter.client),

@@ -19,7 +19,8 @@ pub(in crate::command) fn run_transaction(cx: &mut Context<'_>, multi: Multi) ->
     }
     let (node, queue) = (cx.node, std::mem::take(&mut cx.queue));
     if !full_pool::may_repeat(queue) {
-        cx.session.discard(&node.watch, node.keyspace.watchers());
+        cx.session
+            .discard(&node.clients.watch, node.keyspace.watchers());
         return run_queue(cx, queue, View::know);
     }
     cx.session.exec_may_repeat = true;
@@ -27,7 +28,9 @@ pub(in crate::command) fn run_transaction(cx: &mut Context<'_>, multi: Multi) ->
     cx.session.exec_may_repeat = false;
     match cx.again {
         Some(_) => cx.session.multi = Some(multi),
-        None => cx.session.discard(&node.watch, node.keyspace.watchers()),
+        None => cx
+            .session
+            .discard(&node.clients.watch, node.keyspace.watchers()),
     }
     outcome
 }

@@ -11,7 +11,7 @@ use crate::command::request::Request;
 use crate::command::request::context::SLOTS_WAIT_MAX;
 use crate::command::request::spec::Traits;
 use crate::node::{Node, Thread};
-use crate::session::Session;
+use crate::session::{Origin, Session};
 use eagle_core::store::{Access, Turn};
 use std::time::{Duration, Instant};
 
@@ -40,7 +40,7 @@ pub(super) fn ask(
     let wait_max = wait_max(batch.thread, turn);
     // A request that is replayed from a file ignores the slot reservations (*claims*) of other requests. The reservation may belong to the
     // command that is loading the file on this same thread, so the wait would never end.
-    if !node.keyspace.has_claims() || session.is_file {
+    if !node.keyspace.has_claims() || session.origin == Origin::File {
         return Some(wait_max);
     }
     let slot_in_run = section::slot_in_run(batch, request, plan);
@@ -116,7 +116,7 @@ fn with_slots<T>(
     match plan.slots() {
         Some([]) => work(Access::Slots(&[stand_in_slot(client_id)])),
         Some(slots) => {
-            let wider = node.blocked.destinations.widen(slots);
+            let wider = node.clients.blocked.destinations.widen(slots);
             work(Access::Slots(wider.as_deref().unwrap_or(slots)))
         }
         None if plan.is_lock_free() && request.has_keys() => work(Access::Slots(&request.slots())),

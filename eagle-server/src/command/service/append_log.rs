@@ -2,9 +2,9 @@
 
 use super::replication::fsync_claim;
 use super::saving;
+use crate::node::Node;
 use crate::node::shutdown::ShutdownRequest;
-use crate::node::{Node, unix_ms};
-use eagle_base::clock::steady_s;
+use eagle_base::clock::{steady_s, unix_ms};
 use eagle_base::config::{Change, Config};
 use eagle_base::process::affinity::Work;
 use eagle_base::process::threads;
@@ -26,13 +26,15 @@ const TERMS: &[&str] = &[
 /// Applies the configuration, now and whenever it changes.
 pub fn watch(node: &Arc<Node>) {
     if node.cluster.is_some() {
-        aof::offset::keep_in(&node.append_log);
+        aof::offset::keep_in(&node.files.append_log);
     }
-    node.append_log.set_terms(terms(node, &node.config.load()));
+    node.files
+        .append_log
+        .set_terms(terms(node, &node.config.load()));
     let owner = Arc::downgrade(node);
     node.config.on_apply(TERMS, move |change| {
         if let Some(node) = owner.upgrade() {
-            node.append_log.set_terms(terms(&node, change.new));
+            node.files.append_log.set_terms(terms(&node, change.new));
         }
         Ok(())
     });
@@ -53,10 +55,10 @@ pub fn watch(node: &Arc<Node>) {
 /// there is a base.
 fn turn(node: &Arc<Node>, change: &Change<'_>) -> io::Result<()> {
     if !change.new.persistence.appendonly {
-        let place = node.append_log.place();
+        let place = node.files.append_log.place();
         // A snapshot that is being written may have begun in this same second, before the files end.
-        let is_saving = node.saving.is_writing();
-        node.append_log.stop();
+        let is_saving = node.files.saving.is_writing();
+        node.files.append_log.stop();
         if let Some(place) = place {
             let since_s = unix_ms() / 1000 + u64::from(is_saving);
             tell_if_unnoted(aof::leave(&place, &saving::file(change.old), since_s));
@@ -77,7 +79,7 @@ fn keep_foreign(node: &Node, config: &Config) -> io::Result<()> {
         return Ok(());
     };
     let kind = Kind::AppendOnlyFiles(&node.keyspace, &place, &manifest);
-    if !node.append_log.is_rewriting()
+    if !node.files.append_log.is_rewriting()
         && !disposal::allows(&place.manifest(), kind).unwrap_or(false)
     {
         tracing::warn!(
@@ -103,9 +105,9 @@ pub(crate) fn leave_own(node: &Node) {
 
 /// Turns the append-only file on if it is off, and writes its first base file in the background.
 pub(super) fn begin(node: &Arc<Node>, config: &Config) -> io::Result<()> {
-    if node.append_log.begin_first() {
+    if node.files.append_log.begin_first() {
         tell_if_unnoted(aof::leave_late(&AofPlace::of(config)));
-        in_background(node, config).inspect_err(|_| node.append_log.stop())?;
+        in_background(node, config).inspect_err(|_| node.files.append_log.stop())?;
     }
     Ok(())
 }
@@ -122,7 +124,7 @@ fn tell_if_unnoted(noted: io::Result<()>) {
 
 fn terms(node: &Node, config: &Config) -> Terms {
     let persistence = &config.persistence;
-    let others_write = || node.saving.in_background() || node.append_log.is_rewriting();
+    let others_write = || node.files.saving.in_background() || node.files.append_log.is_rewriting();
     Terms {
         fsync: persistence.appendfsync,
         rests: persistence.no_appendfsync_on_rewrite && others_write(),
@@ -148,7 +150,7 @@ pub fn start(node: &Arc<Node>) -> Result<(), String> {
         format!("Can't open or create the append-only file: {error}{hint}")
     };
     node.follow_ring();
-    let (log, place) = (&node.append_log, AofPlace::of(&config));
+    let (log, place) = (&node.files.append_log, AofPlace::of(&config));
     if let Some(from) = end_of_files(node, &place).map_err(fail)?
         && log
             .go_on(&place, &from, config.persistence.aof_disable_auto_gc)
@@ -185,7 +187,7 @@ fn end_of_files(node: &Node, place: &AofPlace) -> io::Result<Option<Resume>> {
     if is_altered(&node.keyspace, place, &manifest)? {
         return Ok(None);
     }
-    let identity = node.history.identity();
+    let identity = node.replication.history.identity();
     let names = identity.names();
     let histories: Vec<_> = names.map(|(id, end)| (id, end - 1)).collect();
     Resume::of(&node.keyspace, place, &manifest, &histories)
@@ -193,7 +195,7 @@ fn end_of_files(node: &Node, place: &AofPlace) -> io::Result<Option<Resume>> {
 
 /// Whether the server must not end yet: it has no persistent pool, and the first base is still being written.
 pub fn keeps_from_ending(node: &Node, request: ShutdownRequest) -> bool {
-    let is_first = node.append_log.figures().mode == Mode::First;
+    let is_first = node.files.append_log.figures().mode == Mode::First;
     let is_lost = is_first && node.config.load().pool.pool_path.is_empty();
     if is_lost && request.force {
         tracing::warn!("Writing initial AOF. Exit anyway.");
@@ -205,7 +207,7 @@ pub fn keeps_from_ending(node: &Node, request: ShutdownRequest) -> bool {
 
 /// Returns true if replies must wait for an fsync (`appendfsync always`), but the append-only files do not contain the whole dataset yet.
 fn lacks_base(node: &Node) -> bool {
-    let log = &node.append_log;
+    let log = &node.files.append_log;
     node.config.load().persistence.appendonly
         && fsync_claim::fsyncs_always(node)
         && log.on_disk.position().is_none()
@@ -219,18 +221,22 @@ fn lacks_base(node: &Node) -> bool {
 pub(super) fn pause_until_base(node: &Node) {
     if lacks_base(node) {
         tracing::warn!("Writes wait until the append-only files are complete (appendfsync always)");
-        node.pause.await_base();
+        node.clients.pause.await_base();
     }
 }
 
 /// Does the work that is due. Called several times a second.
 pub fn follow(node: &Arc<Node>) {
     let config = node.config.load();
-    let log = &node.append_log;
+    let log = &node.files.append_log;
     log.set_terms(terms(node, &config));
-    node.pause
-        .end_base_if(|| node.following.is_replica() || !lacks_base(node));
-    if node.loading.current().is_some() || node.saving.in_background() || node.is_damaged() {
+    node.clients
+        .pause
+        .end_base_if(|| node.replication.following.is_replica() || !lacks_base(node));
+    if node.files.loading.current().is_some()
+        || node.files.saving.in_background()
+        || node.is_damaged()
+    {
         return;
     }
     let persistence = &config.persistence;
@@ -247,10 +253,10 @@ pub fn follow(node: &Arc<Node>) {
 
 /// Starts a rewrite in the background. Returns false if one is running.
 pub fn in_background(node: &Arc<Node>, config: &Config) -> io::Result<bool> {
-    if node.append_log.figures().mode == Mode::Off {
+    if node.files.append_log.figures().mode == Mode::Off {
         keep_foreign(node, config)?;
     }
-    let Some(rewrite_guard) = node.append_log.begin_rewrite() else {
+    let Some(rewrite_guard) = node.files.append_log.begin_rewrite() else {
         return Ok(false);
     };
     let (owner, job) = (node.clone(), job(node, config));
@@ -261,7 +267,7 @@ pub fn in_background(node: &Arc<Node>, config: &Config) -> io::Result<bool> {
         // Errors are in the log and in INFO.
         let _ = rewrite_guard.run(&job);
     })?;
-    node.append_log.keep_thread(thread);
+    node.files.append_log.keep_thread(thread);
     tracing::info!(
         "Background append only file rewriting started by pid {}",
         std::process::id()

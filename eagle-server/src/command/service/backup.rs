@@ -13,9 +13,9 @@
 //! An archiver holds nothing. Its snapshot begins with `+AT UNIX-MILLISECONDS`, a time that is no earlier than the cut.
 
 use super::saving;
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
 use crate::repl::{Batch, Member};
-use eagle_base::clock::steady_ms;
+use eagle_base::clock::{steady_ms, unix_ms};
 use eagle_persist::snapshot::Progress;
 use std::io;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub(in crate::command) fn purpose(node: &Node, member: &Member) -> Option<Purpos
     let (client, offer) = (member.replica.client.id, &member.replica.offer);
     if !offer.snapshot_only || !offer.takes_marks {
         None
-    } else if node.pause.holder() == Some(client) {
+    } else if node.clients.pause.holder() == Some(client) {
         Some(Purpose::Backup)
     } else {
         let archiver = node.archiving().snapshot_client.load(Ordering::Relaxed);
@@ -48,15 +48,18 @@ pub(in crate::command) fn purpose(node: &Node, member: &Member) -> Option<Purpos
 /// Starts the client's snapshot. It waits neither for `repl-diskless-sync-delay` nor for the synchronisations of replicas.
 pub(in crate::command) fn start(node: &Arc<Node>, member: Member, purpose: Purpose) {
     let (owner, client) = (node.clone(), member.replica.client.id);
-    let started = node.syncs.start_alone(member, move |batch, progress| {
-        match send(&owner, batch, progress, purpose) {
-            Ok(()) => tracing::info!("The snapshot for a backup was sent"),
-            Err(error) => tracing::warn!("The snapshot for a backup has failed: {error}"),
-        }
-        owner.pause.release(client, steady_ms());
-    });
+    let started = node
+        .replication
+        .syncs
+        .start_alone(member, move |batch, progress| {
+            match send(&owner, batch, progress, purpose) {
+                Ok(()) => tracing::info!("The snapshot for a backup was sent"),
+                Err(error) => tracing::warn!("The snapshot for a backup has failed: {error}"),
+            }
+            owner.clients.pause.release(client, steady_ms());
+        });
     if let Err(error) = started {
-        node.pause.release(client, steady_ms());
+        node.clients.pause.release(client, steady_ms());
         tracing::warn!("Can't start the snapshot for a backup: {error}");
     }
 }
@@ -68,7 +71,10 @@ fn send(node: &Node, batch: &Batch, progress: &Arc<Progress>, purpose: Purpose) 
         let line = match purpose {
             Purpose::Archive => format!("+AT {}\r\n", unix_ms()),
             Purpose::Backup => {
-                let held = node.pause.release(member.replica.client.id, steady_ms());
+                let held = node
+                    .clients
+                    .pause
+                    .release(member.replica.client.id, steady_ms());
                 let held = held.ok_or_else(|| io::Error::other("the hold on writes has lapsed"))?;
                 format!("+CUT {}\r\n", held.as_micros())
             }
@@ -80,9 +86,9 @@ fn send(node: &Node, batch: &Batch, progress: &Arc<Progress>, purpose: Purpose) 
 
 /// Lets writers go on if the holder has disconnected. Called several times a second.
 pub(super) fn release_if_gone(node: &Node) {
-    if let Some(client) = node.pause.holder()
-        && node.clients.find(client).is_none()
+    if let Some(client) = node.clients.pause.holder()
+        && node.clients.registry.find(client).is_none()
     {
-        node.pause.release(client, steady_ms());
+        node.clients.pause.release(client, steady_ms());
     }
 }

@@ -80,8 +80,14 @@ impl Wanted {
     /// Why it cannot be waited for at this node, if it cannot.
     pub fn refusal(self, node: &Node) -> Option<CommandError> {
         match self {
-            Wanted::Applied { .. } => node.following.is_replica().then(|| wait_on_replica(node)),
-            Wanted::Synced { .. } if node.following.is_replica() => Some(WAITAOF_ON_REPLICA),
+            Wanted::Applied { .. } => node
+                .replication
+                .following
+                .is_replica()
+                .then(|| wait_on_replica(node)),
+            Wanted::Synced { .. } if node.replication.following.is_replica() => {
+                Some(WAITAOF_ON_REPLICA)
+            }
             Wanted::Synced { .. } => self.lack_of_files(node),
         }
     }
@@ -89,7 +95,7 @@ impl Wanted {
     /// The error if it needs this node's append-only files, and they are off.
     pub fn lack_of_files(self, node: &Node) -> Option<CommandError> {
         let needs_files = matches!(self, Wanted::Synced { local: true, .. });
-        (needs_files && !node.append_log.is_on()).then_some(NO_APPEND_LOG)
+        (needs_files && !node.files.append_log.is_on()).then_some(NO_APPEND_LOG)
     }
 
     /// Whether another node has replied this because it has no such files, or no such command. It may answer a later WAIT.
@@ -108,10 +114,10 @@ impl Wanted {
     /// Where this node's stream is, as far as `position`.
     pub fn reached(self, node: &Node, position: u64) -> Reached {
         let (local, replicas) = match self {
-            Wanted::Applied { .. } => (false, node.replicas.count_acked(position)),
+            Wanted::Applied { .. } => (false, node.replication.replicas.count_acked(position)),
             Wanted::Synced { .. } => (
-                node.append_log.on_disk.position() >= Some(position),
-                node.replicas.count_synced(position),
+                node.files.append_log.on_disk.position() >= Some(position),
+                node.replication.replicas.count_synced(position),
             ),
         };
         Reached {

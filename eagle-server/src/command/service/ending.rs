@@ -41,7 +41,9 @@ pub fn needs_nothing(node: &Node, request: ShutdownRequest) -> bool {
 /// Whether all data are here, and not in a file that is being loaded, or will be. Such a file must not be overwritten
 /// with a part of its data.
 fn has_data(node: &Node) -> bool {
-    node.is_serving.load(Acquire) && node.loading.current().is_none() && !node.is_replacing_pool()
+    node.process.is_serving.load(Acquire)
+        && node.files.loading.current().is_none()
+        && !node.is_replacing_pool()
 }
 
 /// Whether a snapshot is asked for.
@@ -52,7 +54,7 @@ pub(in crate::command) fn wants_snapshot(node: &Node, request: ShutdownRequest) 
 
 /// Whether the next start must find the data in the pool's file if there is no snapshot.
 fn needs_pool(node: &Node, request: ShutdownRequest) -> bool {
-    has_data(node) && request.save != Some(false) && node.opened.0.path.is_some()
+    has_data(node) && request.save != Some(false) && node.storage.opened.0.path.is_some()
 }
 
 /// Whether a snapshot must take the place of the pool.
@@ -79,7 +81,7 @@ pub fn shut_down(node: &Node, scheduled: Scheduled, request: ShutdownRequest) ->
 }
 
 fn try_to_end(node: &Node, scheduled: Scheduled, request: ShutdownRequest) -> bool {
-    let shutdown = &node.shutdown;
+    let shutdown = &node.process.shutdown;
     tracing::warn!("User requested shutdown...");
     if is_refused(node, request) && shutdown.give_up(scheduled) {
         return false;
@@ -107,7 +109,7 @@ fn try_to_end(node: &Node, scheduled: Scheduled, request: ShutdownRequest) -> bo
             shutdown.give_up(scheduled);
         }
     }
-    let hands_over = request.failover && !node.following.is_replica();
+    let hands_over = request.failover && !node.replication.following.is_replica();
     if hands_over && shutdown.stands(scheduled) {
         step_down::hand_over(node, scheduled);
     }
@@ -118,7 +120,7 @@ fn try_to_end(node: &Node, scheduled: Scheduled, request: ShutdownRequest) -> bo
         pause_writes(node);
         // Save again if this node is the primary again. Its successor may have failed, and this node may have accepted writes since the
         // snapshot.
-        if !node.following.is_replica() {
+        if !node.replication.following.is_replica() {
             save(node, scheduled, request);
         }
     } else if saves {
@@ -137,19 +139,20 @@ fn try_to_end(node: &Node, scheduled: Scheduled, request: ShutdownRequest) -> bo
 }
 
 fn pause_writes(node: &Node) {
-    node.pause
+    node.clients
+        .pause
         .start(PausedBy::Server, u64::MAX, PauseMode::Write, steady_ms());
     step_down::set_ending(node, true);
 }
 
 fn resume_writes(node: &Node) {
     step_down::set_ending(node, false);
-    node.pause.end(PausedBy::Server);
+    node.clients.pause.end(PausedBy::Server);
 }
 
 /// Writes the last snapshot. If that fails and the data are not safe without it, cancels the shutdown.
 fn save(node: &Node, scheduled: Scheduled, request: ShutdownRequest) {
-    let shutdown = &node.shutdown;
+    let shutdown = &node.process.shutdown;
     shutdown.save(scheduled, || {
         tracing::info!("Saving the final RDB snapshot before exiting.");
         if save_last(node, scheduled) || request.force || !shutdown.stands(scheduled) {
@@ -168,7 +171,7 @@ fn save(node: &Node, scheduled: Scheduled, request: ShutdownRequest) {
 fn place_without_snapshot(node: &Node, request: ShutdownRequest) -> Option<String> {
     let is_by_default = request.save.is_none() && request.by_signal;
     let is_asked_for = wants_snapshot(node, request) && !is_by_default;
-    if is_asked_for || node.opened.0.path.is_none() {
+    if is_asked_for || node.storage.opened.0.path.is_none() {
         return None;
     }
     match loss_after_sync(node) {
@@ -192,21 +195,21 @@ fn save_last(node: &Node, scheduled: Scheduled) -> bool {
     loop {
         // Skip the snapshot if a full synchronisation has begun. The primary has the data, and the snapshot file must not be overwritten
         // with only a part of it.
-        if node.following.is_replica() && !has_data(node) {
+        if node.replication.following.is_replica() && !has_data(node) {
             return true;
         }
         // Writes are paused, and would stay so if this unwound.
         let saved = catch_unwind(AssertUnwindSafe(|| {
-            let guard = node.saving.begin_instead(steady_s());
+            let guard = node.files.saving.begin_instead(steady_s());
             // If the shutdown was cancelled just before, there was no snapshot to cancel yet.
-            let is_called_off = !node.shutdown.stands(scheduled);
+            let is_called_off = !node.process.shutdown.stands(scheduled);
             guard.progress.is_cancelled.fetch_or(is_called_off, Relaxed);
             saving::write(node, guard, || ()).map_err(SaveError::Failed)
         }));
         let is_called_off = matches!(&saved, Ok(Err(error)) if error.is_called_off());
         // A FLUSHALL that began before the pause cancels a snapshot that still has the deleted data. Then another one
         // is written.
-        if !is_called_off || !node.shutdown.stands(scheduled) {
+        if !is_called_off || !node.process.shutdown.stands(scheduled) {
             return matches!(saved, Ok(Ok(())));
         }
     }

@@ -103,12 +103,15 @@ impl Evictor<'_> {
             return Room::Enough;
         }
         // Client memory is measured only once: clients are sent invalidations for evicted keys, so it grows with each.
-        let client_bytes = self.node.clients.counted_memory();
+        let client_bytes = self.node.clients.registry.counted_memory();
         let uncounted = uncounted_client_bytes(&self.node.keyspace, client_bytes, memory.maxmemory);
         let bytes_max = memory.maxmemory.saturating_sub(client_bytes - uncounted);
         // Nothing is evicted while clients are paused: they rely on the data not changing.
         // Nor while a file is loaded: a large key may have only some of its pieces.
-        if self.fits(bytes_max) || self.node.holds_own_writes() || self.node.loading.is_shown() {
+        if self.fits(bytes_max)
+            || self.node.holds_own_writes()
+            || self.node.files.loading.is_shown()
+        {
             return Room::Enough;
         }
         if let Some(room) = self.count_exactly(bytes_max) {
@@ -119,7 +122,7 @@ impl Evictor<'_> {
         }
         // Do not evict until the keys' access times have been restored after the start. Before that, the most popular keys may look like
         // the oldest.
-        if self.node.pressure.awaits_access_times.load(Relaxed) {
+        if self.node.storage.pressure.awaits_access_times.load(Relaxed) {
             return self.fall_behind();
         }
         let started = Instant::now();
@@ -140,17 +143,17 @@ impl Evictor<'_> {
                 TrashLeft::Nothing | TrashLeft::NoRoom => match self.evict_one(config, now_ms) {
                     Attempt::Evicted => fruitless = 0,
                     Attempt::Locked => {
-                        self.node.pressure.call();
+                        self.node.storage.pressure.call();
                         break self.fall_behind();
                     }
                     Attempt::Spared if !is_in_force(self.node, config) => {
                         // Checks again with the new limits.
-                        self.node.evicting.store(true, Relaxed);
+                        self.node.storage.evicting.store(true, Relaxed);
                         break Room::Making;
                     }
                     Attempt::Spared if fruitless < FRUITLESS_MAX => fruitless += 1,
                     Attempt::Spared | Attempt::NoCandidate => {
-                        self.node.pressure.note_caught_up();
+                        self.node.storage.pressure.note_caught_up();
                         break self.reap(bytes_max);
                     }
                 },
@@ -166,6 +169,7 @@ impl Evictor<'_> {
         let took_ms = started.elapsed().as_millis() as u64;
         let threshold_ms = config.monitoring.latency_monitor_threshold;
         self.node
+            .stats
             .latency
             .record("eviction-cycle", now_ms / 1000, took_ms, threshold_ms);
         room
@@ -173,8 +177,11 @@ impl Evictor<'_> {
 
     /// Records that eviction cannot keep up, and leaves the remaining evictions to the keyspace thread and to later requests.
     fn fall_behind(&self) -> Room {
-        self.node.pressure.note_behind(self.node.data_bytes());
-        self.node.evicting.store(true, Relaxed);
+        self.node
+            .storage
+            .pressure
+            .note_behind(self.node.data_bytes());
+        self.node.storage.evicting.store(true, Relaxed);
         Room::Making
     }
 
@@ -189,7 +196,7 @@ impl Evictor<'_> {
         let mut started = None;
         while !keyspace.index_step(SLABS) && !self.fits(bytes_max) {
             if started.get_or_insert_with(Instant::now).elapsed() >= PATIENCE {
-                self.node.evicting.store(true, Relaxed);
+                self.node.storage.evicting.store(true, Relaxed);
                 return Some(Room::Making);
             }
         }
@@ -279,7 +286,7 @@ impl Evictor<'_> {
             freed_bytes = freed_bytes.saturating_add(bytes);
             let goes_on = freed_bytes < wanted_bytes
                 && stream.is_wanted()
-                && !node.slots_in_transfer.any()
+                && !node.peers.slots_in_transfer.any()
                 && self.candidates.coming().last().is_some_and(|next| {
                     next.db == db
                         && !(keyspace.density().is_on() && next.is_fresh())
@@ -298,7 +305,10 @@ impl Evictor<'_> {
             publish_event(node, EventClasses::EVICTED, db, "evicted", key);
         }
         drop(committed);
-        node.stats.evicted_keys.add_shared(gone.len() as u64);
+        node.stats
+            .workers
+            .evicted_keys
+            .add_shared(gone.len() as u64);
         Attempt::Evicted
     }
 
@@ -355,7 +365,7 @@ impl Evictor<'_> {
                 are_all: among == Among::All || keys >= key_count(keyspace),
                 data_bytes: node.data_bytes(),
             };
-            (node.services().density_credit).begin_round(density, evictable)
+            (node.storage.density_credit).begin_round(density, evictable)
         });
         // Only collect the large keys here. Their size is measured after the sampling, because that needs the locks of their slots.
         let mut large = Vec::new();
@@ -426,7 +436,7 @@ fn remove(node: &Node, config: &Config, view: &mut View<'_>, victim: &Candidate)
         });
         if let Some(entry) = entry.filter(|_| density.is_on()) {
             density.note_evicted(&known, entry.clock());
-            let credit = &node.services().density_credit;
+            let credit = &node.storage.density_credit;
             credit.note_victim(density, entry.clock(), rough_bytes(view, db, &entry));
         }
         let bytes = entry.map(|entry| match entry.may_be_large() {
@@ -449,7 +459,7 @@ fn remove(node: &Node, config: &Config, view: &mut View<'_>, victim: &Candidate)
 pub(in crate::command) fn holds_writes(node: &Node, config: &Config) -> bool {
     let memory = &config.memory;
     let growth_max = GROWTH_BYTES_MIN.max(memory.maxmemory / GROWTH_SHARE);
-    node.pressure.least_behind().is_some_and(|least| {
+    node.storage.pressure.least_behind().is_some_and(|least| {
         time_max(memory.maxmemory_eviction_tenacity).is_none()
             || node.data_bytes() > least.max(memory.maxmemory).saturating_add(growth_max)
     })
@@ -488,7 +498,7 @@ fn score(node: &Node, config: &Config, view: &View<'_>, db: u8, entry: &KeyInfo<
         EvictionPolicy::VolatileTtl => u64::MAX - entry.ttl_at().unwrap_or(u64::MAX),
         _ if is_random(policy) => 0,
         _ if density.is_on() => {
-            let credit = &node.services().density_credit;
+            let credit = &node.storage.density_credit;
             credit.score(density, entry.clock(), rough_bytes(view, db, entry))
         }
         _ if policy.ranks_by_frequency() => {

@@ -3,8 +3,8 @@
 
 use crate::node::Node;
 use crate::session::{CachingFlags, ClientInfo};
-use eagle_cluster::proxy::{Address, Subject, are_beginning};
-use eagle_cluster::{NodeFlags, NodeIndex, Topology, sends_only_own_events};
+use eagle_cluster::proxy::{Address, Subject};
+use eagle_cluster::{NodeFlags, NodeIndex, Topology};
 use std::sync::Arc;
 
 /// Where to reach a node, unless it has failed.
@@ -32,8 +32,7 @@ pub(in crate::command) fn events(node: &Node, patterns: &[&'static str]) -> Vec<
     let topology = cluster.topology();
     let sources = topology.nodes().filter(|(index, other)| {
         *index != topology.myself()
-            && (other.flags.contains(NodeFlags::PRIMARY)
-                || sends_only_own_events(&topology, *index))
+            && (other.flags.contains(NodeFlags::PRIMARY) || other.details.sends_only_own_events)
     });
     let of = |at: Address| {
         patterns
@@ -48,13 +47,18 @@ pub(in crate::command) fn events(node: &Node, patterns: &[&'static str]) -> Vec<
 fn is_mirrored(node: &Node, topology: &Topology, index: NodeIndex) -> bool {
     index == topology.myself()
         || Some(index) == topology.my_primary()
-            && node.following.link().is_some_and(|link| link.is_up())
+            && node
+                .replication
+                .following
+                .link()
+                .is_some_and(|link| link.is_up())
 }
 
 /// Whether this node now learns of each change at a node.
 pub(in crate::command) fn hears(node: &Node, topology: &Topology, index: NodeIndex) -> bool {
     is_mirrored(node, topology, index)
-        || address(topology, index).is_some_and(|at| node.relay.is_settled(&Subject::Changes(at)))
+        || address(topology, index)
+            .is_some_and(|at| node.peers.relay.is_settled(&Subject::Changes(at)))
 }
 
 /// The feeds that caching clients need.
@@ -71,7 +75,8 @@ pub(in crate::command) fn changes(node: &Node) -> Vec<Subject> {
 
 /// Whether any client needs these feeds.
 pub(in crate::command) fn has_caches(node: &Node) -> bool {
-    node.caching_clients
+    node.peers
+        .caching_clients
         .keep(|client| client.caching.flags().has(CachingFlags::ON))
 }
 
@@ -81,11 +86,11 @@ pub(in crate::command) fn join(node: &Node, client: &Arc<ClientInfo>, may_wait: 
     if client.caching.covers_all_nodes() {
         return true;
     }
-    node.caching_clients.add(client);
-    let must_wait = are_beginning(&node.relay, changes(node)) && may_wait;
+    node.peers.caching_clients.add(client);
+    let must_wait = node.peers.relay.are_beginning(changes(node)) && may_wait;
     client.caching.cover_all_nodes(!must_wait);
     if !must_wait {
-        node.relay.look();
+        node.peers.relay.look();
     }
     !must_wait
 }

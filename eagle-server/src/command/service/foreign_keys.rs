@@ -8,12 +8,12 @@
 use super::moves::has_keys;
 use super::replication::ancestry::{beside_snapshot, is_pure_cache};
 use super::replication::kept_copy::{self, OF_SLOTS, RETRY_PAUSE};
+use crate::node::Node;
 use crate::node::lasting_slots::LastingSlots;
-use crate::node::{Node, unix_ms};
-use eagle_base::clock::steady_ms;
+use eagle_base::clock::{steady_ms, unix_ms};
 use eagle_base::whole_file::sync_folder;
 use eagle_cluster::config_file::OpenSlot;
-use eagle_cluster::keeper::{self, Keeper};
+use eagle_cluster::keeper::Keeper;
 use eagle_cluster::moves::ranges_text;
 use eagle_cluster::{Cluster, SLOT_COUNT, SlotSet, Topology};
 use eagle_core::pmem::try_undamaged;
@@ -38,7 +38,7 @@ impl Keeper for NodeKeeper {
     }
 
     fn held(&self) -> SlotSet {
-        let held = |node: Arc<Node>| node.services().foreign_keys.lock().held.clone();
+        let held = |node: Arc<Node>| node.peers.foreign_keys.lock().held.clone();
         self.0.upgrade().map_or_else(SlotSet::full, held)
     }
 
@@ -55,25 +55,25 @@ pub(crate) fn start(node: &Arc<Node>) {
     let Some(cluster) = &node.cluster else {
         return;
     };
-    keeper::install(cluster, Box::new(NodeKeeper(Arc::downgrade(node))));
+    cluster.set_keeper(Box::new(NodeKeeper(Arc::downgrade(node))));
     let topology = cluster.topology();
     let foreign = (0..SLOT_COUNT).filter(|slot| !topology.is_mine(*slot));
     let marker = beside_snapshot(node, MARKER);
     if marker.exists() {
         hold(node, &foreign.collect());
-        keeper::wake(cluster);
+        cluster.wake_cleaner();
         if !are_held(node) {
             let _ = fs::remove_file(marker);
         }
     }
-    if topology.my_primary().is_some() && node.opened.0.created {
+    if topology.my_primary().is_some() && node.storage.opened.0.created {
         // This replica has loaded its files. If they contain keys of other shards, save those keys before deleting them. The keys may have
         // been migrated after the files were written, and the shard that received them may have lost them.
         hold(node, &of_other_shards(&topology));
-        keeper::wake(cluster);
+        cluster.wake_cleaner();
     }
     let found = unhidden(node, &topology);
-    let mut state = node.services().foreign_keys.lock();
+    let mut state = node.peers.foreign_keys.lock();
     (state.stray, state.suspected) = (found.clone(), found);
 }
 
@@ -91,8 +91,8 @@ fn hold(node: &Node, slots: &SlotSet) {
     if slots.is_empty() || is_pure_cache(&node.config.load()) {
         return;
     }
-    let _marking = node.services().foreign_keys.lock_marker();
-    node.services().foreign_keys.lock().held.union_with(&slots);
+    let _marking = node.peers.foreign_keys.lock_marker();
+    node.peers.foreign_keys.lock().held.union_with(&slots);
     let marker = beside_snapshot(node, MARKER);
     if let Err(error) = File::create(&marker).and_then(|_| sync_folder(&marker)) {
         tracing::warn!("Can't create {}: {error}", marker.display());
@@ -107,19 +107,19 @@ pub(super) fn hold_strays(node: &Node, stays_in_shard: bool) {
     let Some(cluster) = &node.cluster else {
         return;
     };
-    let mut slots = node.services().foreign_keys.lock().suspected.clone();
+    let mut slots = node.peers.foreign_keys.lock().suspected.clone();
     if !stays_in_shard {
-        slots.union_with(&node.services().foreign_keys.lock().imported);
-    } else if !node.opened.0.created {
+        slots.union_with(&node.peers.foreign_keys.lock().imported);
+    } else if !node.storage.opened.0.created {
         return;
     }
     hold(node, &slots);
-    keeper::wake(cluster);
+    cluster.wake_cleaner();
 }
 
 /// Returns the `cluster_stray_slots` line of CLUSTER INFO, or an empty string if this node has no keys in the slots of other shards.
 pub(in crate::command) fn info_text(node: &Node, topology: &Topology) -> String {
-    let measured = node.services().foreign_keys.lock().stray.clone();
+    let measured = node.peers.foreign_keys.lock().stray.clone();
     // Check the slots again, because an administrator may just have deleted their keys or assigned them to this node.
     let stray = filled(
         node,
@@ -135,12 +135,12 @@ pub(in crate::command) fn info_text(node: &Node, topology: &Topology) -> String 
 }
 
 pub(in crate::command) fn are_held(node: &Node) -> bool {
-    !node.services().foreign_keys.lock().held.is_empty()
+    !node.peers.foreign_keys.lock().held.is_empty()
 }
 
 /// If the keys of lost slots cannot be saved to a file, returns a message with the cause and the remedy.
 pub(in crate::command) fn failure(node: &Node) -> Option<String> {
-    let state = node.services().foreign_keys.lock();
+    let state = node.peers.foreign_keys.lock();
     let (_, path, cause) = state.failure.as_ref()?;
     Some(format!(
         "This node may have the only copy of the keys of {}, and cannot save them: {cause}. To give them up, create the empty \
@@ -164,7 +164,7 @@ fn has_live_keys(node: &Node, slots: &SlotSet) -> bool {
 }
 
 fn save(node: &Node) {
-    let (Some(cluster), state) = (&node.cluster, &node.services().foreign_keys) else {
+    let (Some(cluster), state) = (&node.cluster, &node.peers.foreign_keys) else {
         return;
     };
     // Read the slots whose keys must be saved, and the topology, under one lock. That way the topology already shows the new owner of each
@@ -189,7 +189,7 @@ fn save(node: &Node) {
             path.display()
         );
     }
-    let _marking = node.services().foreign_keys.lock_marker();
+    let _marking = node.peers.foreign_keys.lock_marker();
     {
         let mut state = state.lock();
         state.held.subtract(&held);
@@ -202,7 +202,7 @@ fn save(node: &Node) {
 
 /// Returns the slots of other shards in which this primary has keys. It leaves out slots whose keys are here because of a slot migration.
 fn unhidden(node: &Node, topology: &Topology) -> SlotSet {
-    if node.following.is_replica() || node.is_damaged() {
+    if node.replication.following.is_replica() || node.is_damaged() {
         return SlotSet::new();
     }
     filled(node, &of_other_shards(topology))
@@ -222,16 +222,17 @@ fn of_other_shards(topology: &Topology) -> SlotSet {
 ///
 /// A slot is reported only if two checks in a row find keys in it, because its keys may be in the middle of being deleted.
 pub(in crate::command) fn measure(node: &Node) {
-    let Some(cluster) = (node.cluster.as_ref()).filter(|_| node.is_serving.load(Acquire)) else {
+    let Some(cluster) = (node.cluster.as_ref()).filter(|_| node.process.is_serving.load(Acquire))
+    else {
         return;
     };
-    let (topology, state) = (cluster.topology(), &node.services().foreign_keys);
-    let now = Some((topology.version(), node.following.is_replica()));
+    let (topology, state) = (cluster.topology(), &node.peers.foreign_keys);
+    let now = Some((topology.version(), node.replication.following.is_replica()));
     let (before, measured_in) = {
         let state = state.lock();
         (state.suspected.clone(), state.measured_in)
     };
-    let changes_role = topology.my_primary().is_some() && !node.following.is_replica();
+    let changes_role = topology.my_primary().is_some() && !node.replication.following.is_replica();
     if changes_role {
         return;
     }
@@ -256,23 +257,29 @@ pub(in crate::command) fn note_transfer(node: &Node, key: &[u8]) {
     if let Some(cluster) = &node.cluster
         && cluster.topology().is_open(key_slot(key))
     {
-        node.services().foreign_keys.note_migrated(steady_ms());
+        node.peers.foreign_keys.note_migrated(steady_ms());
     }
 }
 
 /// Finds stalled migrations. The bus does not tell whether the other end is still migrating a slot, so a migration counts as stalled when
 /// keys stop moving.
 fn measure_open_slots(node: &Node, cluster: &Cluster) {
-    let (services, mut open) = (node.services(), cluster.look(|state| state.open_slots()));
-    if node.following.is_replica() {
+    let mut open = cluster.look(|state| state.open_slots());
+    if node.replication.following.is_replica() {
         open.clear();
     }
     let imports = open
         .iter()
         .filter(|(_, end)| matches!(end, OpenSlot::ImportingFrom(_)));
     let imported = filled(node, &imports.map(|(slot, _)| *slot).collect());
-    let mut state = services.foreign_keys.lock();
-    if services.foreign_keys.migrated_at_ms().abs_diff(steady_ms()) < MOVING_MS {
+    let mut state = node.peers.foreign_keys.lock();
+    if node
+        .peers
+        .foreign_keys
+        .migrated_at_ms()
+        .abs_diff(steady_ms())
+        < MOVING_MS
+    {
         state.open = LastingSlots::default();
     }
     state.open.observe(&open.into_keys().collect());
@@ -282,7 +289,7 @@ fn measure_open_slots(node: &Node, cluster: &Cluster) {
 /// Returns the health message about stalled key-by-key migrations, if there are any. It leaves out slots that the health report already
 /// lists for having keys of another shard, because those need a different remedy.
 pub(super) fn stalled(node: &Node) -> Option<String> {
-    let state = node.services().foreign_keys.lock();
+    let state = node.peers.foreign_keys.lock();
     let mut slots = state.open.lasting(&node.config.load());
     slots.subtract(&state.stray);
     (!slots.is_empty()).then(|| format!(
@@ -292,7 +299,7 @@ pub(super) fn stalled(node: &Node) -> Option<String> {
 
 /// Returns the health message about keys that this node has in the slots of other shards, if there are any.
 pub(super) fn strays(node: &Node) -> Option<String> {
-    let stray = &node.services().foreign_keys.lock().stray;
+    let stray = &node.peers.foreign_keys.lock().stray;
     (!stray.is_empty()).then(|| {
         format!(
             "This node has keys of {} without being the owner. They are the only copy, as amid a key-by-key migration, or else outdated. \

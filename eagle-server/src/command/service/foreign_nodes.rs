@@ -7,7 +7,7 @@
 use super::lossless_settings;
 use super::sharing::secret;
 use crate::node::Node;
-use crate::node::services::Admission;
+use crate::node::peers::Admission;
 use eagle_base::whole_file::sync_folder;
 use eagle_cluster::Cluster;
 use eagle_cluster::state::ClusterState;
@@ -25,14 +25,14 @@ fn marker(node: &Node) -> PathBuf {
 }
 
 pub(crate) fn are_admitted(node: &Node) -> bool {
-    *node.services().admission.lock() != Admission::Closed
+    *node.peers.admission.lock() != Admission::Closed
 }
 
 /// Admits Redis and Valkey nodes again after a restart, if the marker file exists. Call this before the bus secret and lossless failover
 /// are configured.
 pub(crate) fn restore(node: &Node) {
     if node.cluster.is_some() && marker(node).exists() {
-        *node.services().admission.lock() = Admission::Open;
+        *node.peers.admission.lock() = Admission::Open;
         log_admission();
     }
 }
@@ -61,7 +61,7 @@ pub(in crate::command) fn follow(node: &Node, cluster: &Cluster) {
         return;
     }
     node.config.between_changes(|| {
-        let admission = *node.services().admission.lock();
+        let admission = *node.peers.admission.lock();
         let has_ended = match (cluster.look(ClusterState::has_foreign_node), admission) {
             (Some(true), _) => {
                 change(node, cluster, Admission::Open);
@@ -87,7 +87,7 @@ pub(in crate::command) fn follow(node: &Node, cluster: &Cluster) {
 /// Sets whether Redis and Valkey nodes are admitted, and reconfigures the bus secret and lossless failover accordingly. Returns true if the
 /// admission has begun or ended. The caller must make sure that no CONFIG SET runs meanwhile.
 fn change(node: &Node, cluster: &Cluster, next: Admission) -> bool {
-    let before = std::mem::replace(&mut *node.services().admission.lock(), next);
+    let before = std::mem::replace(&mut *node.peers.admission.lock(), next);
     let is_toggled = (before == Admission::Closed) != (next == Admission::Closed);
     if is_toggled {
         let settings = node.config.snapshot();

@@ -20,7 +20,8 @@
 
 use super::evict::{Attempt, Evictor, can_evict};
 use crate::memory::pressure::Demand;
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
+use eagle_base::clock::unix_ms;
 use eagle_base::config::{Config, EvictionPolicy};
 use eagle_core::store::{Emptied, TrashLeft};
 use std::sync::atomic::Ordering::Relaxed;
@@ -66,7 +67,7 @@ pub enum Headway {
 
 /// The free bytes that all threads aim at.
 pub fn target(node: &Node) -> u64 {
-    let pressure = &node.pressure;
+    let pressure = &node.storage.pressure;
     let margin = node.keyspace.soft_headroom().margin();
     margin.max(pressure.asked()).max(pressure.walk.lead())
 }
@@ -98,7 +99,7 @@ pub(crate) fn soft_ceiling(node: &Node) -> Option<u64> {
 /// Sets the size that a cache's pool should not exceed (its *soft ceiling*). There is no such limit while the pool is larger than memory,
 /// or while a request is waiting for free space.
 pub(crate) fn follow_soft_ceiling(node: &Node) {
-    let applies = !node.keyspace.is_paging() && node.pressure.asked() == 0;
+    let applies = !node.keyspace.is_paging() && node.storage.pressure.asked() == 0;
     let ceiling = soft_ceiling(node).filter(|_| applies);
     node.keyspace.set_soft_ceiling(ceiling.unwrap_or(0));
 }
@@ -159,9 +160,7 @@ impl Evictor<'_> {
         if demand.is_last {
             return true;
         }
-        let Node {
-            keyspace, pressure, ..
-        } = self.node;
+        let (keyspace, pressure) = (&self.node.keyspace, &self.node.storage.pressure);
         // Others must not use up what is being freed.
         pressure.ask(demand.bytes);
         pressure.call();
@@ -175,12 +174,12 @@ impl Evictor<'_> {
             Headway::Working => true,
             Headway::Coming => waited < PATIENCE || pressure.walk.is_urgent.load(Relaxed),
             Headway::Exhausted if keyspace.has_trash() => waited < PATIENCE,
-            Headway::Exhausted if self.node.following.is_replica() => {
+            Headway::Exhausted if self.node.replication.following.is_replica() => {
                 waited < LAST_PATIENCE_OF_REPLICA
             }
             Headway::Exhausted => waited < LAST_PATIENCE,
         };
-        demand.is_last = !waits || self.node.shutdown.is_requested();
+        demand.is_last = !waits || self.node.process.shutdown.is_requested();
         demand.is_last
     }
 
@@ -188,7 +187,7 @@ impl Evictor<'_> {
     /// frees most of its pages last. So the next ones begin earlier, and a cache evicts some keys now: those that were
     /// written together share pages, and mostly grow old together.
     pub fn get_ahead(&mut self, config: &Config, bytes: u64) {
-        let (keyspace, walk) = (&self.node.keyspace, &self.node.pressure.walk);
+        let (keyspace, walk) = (&self.node.keyspace, &self.node.storage.pressure.walk);
         if !walk.is_urgent.load(Relaxed) {
             return;
         }
@@ -230,19 +229,21 @@ impl Evictor<'_> {
             Emptied::LeftToWalk => true,
             Emptied::Nothing => false,
         };
-        if needs_walk && is_walk_worth_it(node) && !node.pressure.walk.is_urgent.swap(true, Relaxed)
+        if needs_walk
+            && is_walk_worth_it(node)
+            && !node.storage.pressure.walk.is_urgent.swap(true, Relaxed)
         {
-            node.pressure.call();
+            node.storage.pressure.call();
         }
-        if node.pressure.walk.is_urgent.load(Relaxed) {
+        if node.storage.pressure.walk.is_urgent.load(Relaxed) {
             return Headway::Coming;
         }
         if node.keyspace.headroom().free >= bytes {
             return Headway::Exhausted;
         }
-        if node.pressure.may_recall() {
+        if node.storage.pressure.may_recall() {
             self.worker.give_back(&node.keyspace.pin());
-            node.surrender.ask();
+            node.storage.surrender.ask();
             return Headway::Working;
         }
         match self.evict_some(config) {
@@ -256,7 +257,9 @@ impl Evictor<'_> {
         /// Large values free pages by themselves: one may be enough.
         const BYTES_MAX: u64 = 64 << 10;
         let (node, now_ms) = (self.node, unix_ms());
-        let is_busy = node.loading.is_shown() || node.loading.is_quiet() || node.holds_own_writes();
+        let is_busy = node.files.loading.is_shown()
+            || node.files.loading.is_quiet()
+            || node.holds_own_writes();
         if is_busy || !can_evict(node, config) {
             return false;
         }
@@ -278,11 +281,16 @@ impl Evictor<'_> {
 /// Whether there are enough gaps besides those that the last walk has left.
 fn is_walk_worth_it(node: &Node) -> bool {
     // While files are loaded at the start, there is no keyspace thread yet.
-    if !node.is_serving.load(Relaxed) {
+    if !node.process.is_serving.load(Relaxed) {
         return false;
     }
     let usage = node.keyspace.usage();
     let waste = usage.pages.saturating_sub(usage.used);
-    let lasting = node.pressure.walk.lasting_waste.fetch_min(waste, Relaxed);
+    let lasting = node
+        .storage
+        .pressure
+        .walk
+        .lasting_waste
+        .fetch_min(waste, Relaxed);
     waste > lasting + usage.used / WALK_SHARE
 }

@@ -4,7 +4,8 @@
 //! table that grows meanwhile may be counted twice.
 
 use crate::command::request::types;
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
+use eagle_base::clock::unix_ms;
 use eagle_core::pmem::try_reading;
 use eagle_core::store::{Access, KeyInfo, SLOTS, View, Worker};
 use eagle_metrics::key_sizes::{Counts, add};
@@ -60,14 +61,14 @@ impl Census {
 
     /// Goes on with the count, or begins one if somebody has asked.
     pub fn step(&mut self, node: &Node, worker: &mut Worker) {
-        if self.0.is_none() && node.key_sizes.take_asked() {
+        if self.0.is_none() && node.stats.key_sizes.take_asked() {
             self.0 = Some(Progress {
                 began_at_ms: unix_ms(),
                 ..Progress::default()
             });
         }
         match try_reading(|| self.0.take_if(|progress| progress.advance(node, worker))) {
-            Ok(Some(done)) => node.key_sizes.publish(done.counts, done.began_at_ms),
+            Ok(Some(done)) => node.stats.key_sizes.publish(done.counts, done.began_at_ms),
             Ok(None) => {}
             // The disk cannot read a key, so the counts would be wrong.
             Err(_) => self.0 = None,

@@ -13,9 +13,9 @@ use std::time::Duration;
 
 /// The path of the pool on its disk, with symbolic links resolved.
 pub(crate) fn pool_home(node: &Node) -> Option<PathBuf> {
-    match node.services().shm_pool.get() {
+    match node.storage.shm_pool.get() {
         Some(shm) => Some(shm.home().to_owned()),
-        None => node.opened.0.path.as_ref()?.canonicalize().ok(),
+        None => node.storage.opened.0.path.as_ref()?.canonicalize().ok(),
     }
 }
 
@@ -91,7 +91,7 @@ fn abandoned_snapshots(config: &Config) -> Vec<PathBuf> {
 
 /// Refreshes the node's list of leftover files, and deletes the snapshots of its pool that a crash has interrupted. This may wait for a disk.
 pub(super) fn measure(node: &Node) {
-    let (config, listed) = (node.config.snapshot(), node.services().files.leftovers());
+    let (config, listed) = (node.config.snapshot(), node.files.leftovers());
     for path in abandoned_snapshots(&config) {
         // A file that is listed has been examined before, which may have read all of it.
         if !listed.iter().any(|(known, _)| *known == path)
@@ -105,7 +105,7 @@ pub(super) fn measure(node: &Node) {
         }
     }
     let found = find(&config, pool_home(node).as_deref());
-    node.services().files.set_leftovers(found);
+    node.files.set_leftovers(found);
 }
 
 /// Returns the advice for the operator about a snapshot file that was not loaded, and was renamed to `kept`.
@@ -126,7 +126,7 @@ pub(super) fn unused_snapshot(node: &Node, config: &Config) -> Option<String> {
         path.file_name()
             .is_some_and(|name| name.to_string_lossy().starts_with(&start))
     };
-    let leftovers = node.services().files.leftovers();
+    let leftovers = node.files.leftovers();
     let (kept, _) = leftovers.iter().find(|(path, _)| is_snapshot(path))?;
     Some(unused_snapshot_advice(config, kept))
 }

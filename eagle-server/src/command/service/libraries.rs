@@ -1,6 +1,7 @@
 //! Compiling the function libraries of the dataset.
 
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
+use eagle_base::clock::unix_ms;
 use eagle_core::store::Access;
 use eagle_rdb::function;
 use eagle_script::{Engines, Libraries, Policy, ScriptError};

@@ -41,9 +41,13 @@ pub(crate) fn apply(node: &Node, config: &Config) -> Result<(), String> {
 /// Closes all replication links, so that they are opened again. This is needed after a change of lossless failover, because a primary and
 /// its replica agree on it only when they connect.
 pub(crate) fn reconnect(node: &Node) {
-    node.replicas
+    node.replication
+        .replicas
         .all()
         .iter()
         .for_each(|replica| _ = replica.client.kill());
-    node.following.link().inspect(|link| link.hang_up());
+    node.replication
+        .following
+        .link()
+        .inspect(|link| link.hang_up());
 }

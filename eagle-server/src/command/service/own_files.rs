@@ -95,7 +95,7 @@ pub(crate) fn is_of_snapshot(config: &Config, digest: u64) -> bool {
 /// when that was so.
 pub(crate) fn note_snapshot(node: &Node, config: &Config, loads: u64) {
     let saved = snapshot_digest(config).map(|digest| (digest, loads));
-    node.services().files.set_snapshot(saved);
+    node.files.set_snapshot(saved);
 }
 
 /// Records the path that the snapshot file has at startup. If CONFIG SET later changes that path, a restart would look for the pool and the
@@ -119,13 +119,13 @@ pub(crate) fn check_place(node: &Node) -> Result<(), String> {
 /// Returns true if the snapshot or the append-only files contain all writes so far. With `appendonly yes`, it first waits until pending
 /// writes have reached the file.
 pub(crate) fn have_all_writes(node: &Node) -> bool {
-    let (config, log) = (node.config.snapshot(), &node.append_log);
+    let (config, log) = (node.config.snapshot(), &node.files.append_log);
     if config.persistence.appendonly {
         let is_written = log.figures().mode == Mode::On && !log.lacks_writes();
         return is_written && log.place() == Some(AofPlace::of(&config)) && log.flush();
     }
-    let saved = node.services().files.snapshot();
-    let present = || Some((snapshot_digest(&config)?, node.loading.count()));
+    let saved = node.files.snapshot();
+    let present = || Some((snapshot_digest(&config)?, node.files.loading.count()));
     node.changes() == 0 && saved.is_some() && saved == present()
 }
 

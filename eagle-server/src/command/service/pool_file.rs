@@ -52,7 +52,7 @@ impl fmt::Display for Loss {
 
 /// What is known of the pool's file. `None` if the next start will find all there, or if there is no file.
 pub fn loss(node: &Node) -> Option<Loss> {
-    let from = node.opened.0.path.as_ref()?;
+    let from = node.storage.opened.0.path.as_ref()?;
     if !node.keyspace.is_at(from) {
         let from = from.clone();
         return Some(match node.keyspace.present_path() {
@@ -60,7 +60,7 @@ pub fn loss(node: &Node) -> Option<Loss> {
             None => Loss::Removed(from),
         });
     }
-    if let Some(shm) = node.services().shm_pool.get() {
+    if let Some(shm) = node.storage.shm_pool.get() {
         let from = shm.home().to_owned();
         match shm.present_home() {
             None => return Some(Loss::Removed(from)),
@@ -75,7 +75,7 @@ pub fn loss(node: &Node) -> Option<Loss> {
 /// its disk must have room.
 pub fn loss_after_sync(node: &Node) -> Option<Loss> {
     loss(node).or_else(|| {
-        let stored = match node.services().shm_pool.get() {
+        let stored = match node.storage.shm_pool.get() {
             Some(shm) => shm.check_room(),
             None => node.keyspace.sync(),
         };
@@ -110,7 +110,7 @@ pub(crate) fn refusal_for_damage(node: &Node) -> Option<CommandError> {
 /// The reply to a request whose data are damaged.
 #[cold]
 pub(crate) fn damaged(node: &Node, damaged: Damaged) -> CommandError {
-    node.saving.note_damage();
+    node.files.saving.note_damage();
     CommandError::owned(format!("IOERR The data cannot be read: {damaged}"))
 }
 
@@ -121,7 +121,7 @@ pub(crate) fn unreadable(error: &io::Error) -> CommandError {
 
 /// The error of a disk that the pool is written to again and again, until that succeeds.
 pub(crate) fn write_error(node: &Node) -> Option<io::Error> {
-    let is_on_disk = node.opened.0.medium == MediumKind::File;
+    let is_on_disk = node.storage.opened.0.medium == MediumKind::File;
     node.keyspace.sync_error().filter(|_| is_on_disk)
 }
 
@@ -140,7 +140,7 @@ impl Watch {
         }
         self.looked_at = Some(Instant::now());
         // The thread that watches a disk logs its failures.
-        let is_on_disk = node.opened.0.medium == MediumKind::File;
+        let is_on_disk = node.storage.opened.0.medium == MediumKind::File;
         let found = loss(node).filter(|loss| !(is_on_disk && matches!(loss, Loss::Unstored(_))));
         let found = found.map(|loss| loss.to_string());
         if found == self.told {

@@ -3,8 +3,9 @@
 
 use super::libraries::load_libraries;
 use super::{append_log, own_files, saving};
+use crate::node::Node;
 use crate::node::repair::{Origin, Replacement};
-use crate::node::{Node, unix_ms};
+use eagle_base::clock::unix_ms;
 use eagle_core::store::Access;
 use eagle_persist::lineage;
 use eagle_persist::old_pool::Reason;
@@ -62,7 +63,7 @@ pub(in crate::command) fn after_failed_connections(node: &Node, count: u64) {
 
 /// Abandons the replacement: restarts the node, which then opens the old pool.
 pub(in crate::command) fn give_up(node: &Node) {
-    node.shutdown.begin_restart();
+    node.process.shutdown.begin_restart();
 }
 
 fn set_catalogue(node: &Node, catalogue: &[u8]) -> Result<(), String> {

@@ -6,9 +6,9 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::service::libraries::load_libraries;
 use crate::command::service::replication::ancestry;
 use crate::command::service::{own_files, pool_file};
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
 use crate::repl::{Batch, Job, position_of};
-use eagle_base::clock::steady_s;
+use eagle_base::clock::{steady_s, unix_ms};
 use eagle_base::config::Config;
 use eagle_base::config::topic::VersionCheck;
 use eagle_base::position::{self, Position};
@@ -52,7 +52,7 @@ pub fn in_background(node: &Arc<Node>) -> Result<oneshot::Receiver<()>, SaveErro
     let (began, has_begun) = std::sync::mpsc::sync_channel(1);
     let thread = threads::start("snapshot", move || {
         Work::Snapshot.pin();
-        let guard = owner.saving.begin(steady_s(), true);
+        let guard = owner.files.saving.begin(steady_s(), true);
         let Some(guard) = guard else { return };
         // These log lines have the same wording as in Redis, because operators' scripts wait for them.
         tracing::info!("Background saving started by pid {}", std::process::id());
@@ -68,20 +68,20 @@ pub fn in_background(node: &Arc<Node>) -> Result<oneshot::Receiver<()>, SaveErro
         }
     })
     .map_err(SaveError::Failed)?;
-    node.saving.keep_thread(thread);
+    node.files.saving.keep_thread(thread);
     has_begun.recv().map_err(|_| SaveError::Busy)?;
     Ok(is_cut)
 }
 
 /// Writes a snapshot and waits for it. Never call it while holding a slot lock.
 pub fn now(node: &Node) -> Result<(), SaveError> {
-    let guard = node.saving.begin(steady_s(), false);
+    let guard = node.files.saving.begin(steady_s(), false);
     write(node, guard.ok_or(SaveError::Busy)?, || ()).map_err(SaveError::Failed)
 }
 
 /// The same, but first cancels a snapshot that is being written.
 pub fn instead(node: &Node) -> Result<(), SaveError> {
-    let guard = node.saving.begin_instead(steady_s());
+    let guard = node.files.saving.begin_instead(steady_s());
     write(node, guard, || ()).map_err(SaveError::Failed)
 }
 
@@ -89,7 +89,7 @@ pub fn instead(node: &Node) -> Result<(), SaveError> {
 pub(super) fn write(node: &Node, guard: SaveGuard<'_>, at_cut: impl FnOnce()) -> io::Result<()> {
     let config = node.config.snapshot();
     // Later changes may be missing in the snapshot, so they still count as unsaved.
-    let (changes, loads) = (node.changes(), node.loading.count());
+    let (changes, loads) = (node.changes(), node.files.loading.count());
     if node.is_replacing_pool() {
         return Err(io::Error::other("the pool does not have its data yet"));
     }
@@ -103,7 +103,7 @@ pub(super) fn write(node: &Node, guard: SaveGuard<'_>, at_cut: impl FnOnce()) ->
         &guard.progress,
         at_cut,
     );
-    let failures = &node.services().later_counts.failed_saves_in_a_row;
+    let failures = &node.stats.later_counts.failed_saves_in_a_row;
     match &written {
         Ok(()) => {
             failures.store(0, Relaxed);
@@ -145,7 +145,7 @@ pub(super) fn transfer_job<'a>(
 ) -> Job<'a> {
     Job {
         keyspace: &node.keyspace,
-        history: &node.history,
+        history: &node.replication.history,
         form: Form {
             is_followed: true,
             format: batch.format.unwrap_or(format(node)),
@@ -163,7 +163,7 @@ pub(in crate::command) fn form(node: &Node, config: &Config, parts: Parts) -> Fo
     Form {
         parts,
         spelling: Spelling::Snapshot,
-        format: (node.services().files.kept_version()).map_or(format(node), Format::whole),
+        format: (node.files.kept_version()).map_or(format(node), Format::whole),
         is_followed: false,
         compression: if persistence.rdbcompression {
             Compression::Lzf
@@ -209,17 +209,17 @@ pub fn follow_save_points(node: &Arc<Node>) {
     let config = node.config.load();
     let points = &config.persistence.save;
     let changes = node.changes();
-    if node.loading.current().is_some() || node.is_damaged() || node.is_replacing_pool() {
+    if node.files.loading.current().is_some() || node.is_damaged() || node.is_replacing_pool() {
         return;
     }
     // Write a new snapshot after this node has moved to another shard. Otherwise, after a power cut, it would load the old shard's data and
     // compare that with the data of the new shard.
-    let replication = &node.services().replication;
+    let replication = &node.replication;
     if replication.take_change_of_shard() && !points.is_empty() && file(&config).exists() {
         if in_background(node).is_err() {
             replication.note_change_of_shard();
         }
-    } else if let Some(point) = node.saving.due(points, changes, steady_s()) {
+    } else if let Some(point) = node.files.saving.due(points, changes, steady_s()) {
         tracing::info!(
             "{} changes in {} seconds. Saving...",
             point.changes,
@@ -258,7 +258,7 @@ pub fn load(
     let is_standby = node.config.load().archive.standby_mode;
     let options = Options {
         replaces: present == Present::Replaced,
-        keeps_expired: node.following.is_replica() || is_standby,
+        keeps_expired: node.replication.following.is_replica() || is_standby,
         ..load_options(&config)
     };
     // Only at startup. Later the stream would not show how the data came here.
@@ -274,6 +274,7 @@ pub fn load(
     let quiet_bytes = config.debug.loading_process_events_interval_bytes;
     // Held to the end of this function, as libraries belong to the dataset.
     let load_guard = node
+        .files
         .loading
         .begin(bytes, quiet_bytes.into(), options.now_ms / 1000);
     node.follow_compression();
@@ -282,14 +283,18 @@ pub fn load(
     log_notes(&loaded);
     log_unreachable(node, &config);
     add_functions(node, &loaded.functions, present)?;
-    if resumed.is_none() && !node.following.is_replica() {
-        node.history.renew(&node.keyspace, &node.keyspace.pin());
+    if resumed.is_none() && !node.replication.following.is_replica() {
+        node.replication
+            .history
+            .renew(&node.keyspace, &node.keyspace.pin());
     }
     if let Some(resumed) = resumed {
         let note = (loaded.notes.iter()).find(|(name, _)| name == position::NOTE.as_bytes());
         let noted = note.and_then(|(_, text)| Position::parse(str::from_utf8(text).ok()?));
         let position = resumed.with_history(&noted.unwrap_or_default());
-        node.history.learn(&ancestry::note_loaded(node, position));
+        node.replication
+            .history
+            .learn(&ancestry::note_loaded(node, position));
     }
     if let Some(origin) = origin {
         node.keyspace
@@ -307,7 +312,7 @@ pub(in crate::command) fn try_loading(node: &Node, path: &Path) -> Result<(), St
         key_delay: 0,
         ..load_options(&node.config.load())
     };
-    let load_guard = node.loading.begin(0, u64::MAX, options.now_ms / 1000);
+    let load_guard = node.files.loading.begin(0, u64::MAX, options.now_ms / 1000);
     node.follow_compression();
     let loaded = load::load(&node.keyspace, path, &options, &load_guard);
     let dropped = node.keyspace.drop_staged();
@@ -319,8 +324,13 @@ pub(in crate::command) fn try_loading(node: &Node, path: &Path) -> Result<(), St
 /// synchronisation. Returns the snapshot's position if that worked.
 fn resume(node: &Node, config: &Config, path: &Path) -> Option<Position> {
     let from = load::stream_of(path).ok()??;
-    let cause = (!node.following.is_replica()).then(|| ancestry::cause_of_start(node));
-    let resumed = (node.history).resume_for(&node.keyspace, &from, cause, config.kept_log_bytes());
+    let cause = (!node.replication.following.is_replica()).then(|| ancestry::cause_of_start(node));
+    let resumed = (node.replication.history).resume_for(
+        &node.keyspace,
+        &from,
+        cause,
+        config.kept_log_bytes(),
+    );
     if resumed.is_ok() {
         tracing::info!(
             "The stream of changes continues after the snapshot, at offset {} of the history {}",
@@ -365,7 +375,7 @@ pub(in crate::command) fn load_options(config: &Config) -> Options {
 
 /// Records what was loaded, for INFO and in the log.
 pub(in crate::command) fn note_loaded(node: &Node, loaded: &Loaded, started: Instant) {
-    let counts = &node.loaded;
+    let counts = &node.files.loaded;
     counts.keys.store(loaded.keys, Relaxed);
     counts.expired.store(loaded.expired, Relaxed);
     tracing::info!(
@@ -406,13 +416,13 @@ pub(in crate::command) fn file_failure(node: &Node, config: &Config) -> Option<C
     let persistence = &config.persistence;
     if persistence.stop_writes_on_bgsave_error
         && !persistence.save.is_empty()
-        && node.saving.has_failed()
+        && node.files.saving.has_failed()
         // Do not return this error for a damaged pool. Its snapshots always fail, and it refuses writes with its own error.
         && !node.is_damaged()
     {
         return Some(errors::SNAPSHOTS_FAIL);
     }
-    let error = node.append_log.failure()?;
+    let error = node.files.append_log.failure()?;
     Some(CommandError::owned(format!(
         "MISCONF Errors writing to the AOF file: {error}"
     )))

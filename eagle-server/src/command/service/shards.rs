@@ -6,7 +6,7 @@
 use crate::node::Thread;
 use bytes::Bytes;
 use eagle_cluster::proxy::{Dialect, Fate, Peer, Pool};
-use eagle_cluster::{NodeIndex, SlotSet, Topology, holdings};
+use eagle_cluster::{NodeIndex, SlotSet, Topology};
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -51,7 +51,7 @@ pub(in crate::command) fn patience(thread: &Thread) -> Duration {
 
 /// The slots of a node, as CLUSTER MYSLOTS replies them.
 pub(in crate::command) fn slots_text(topology: &Topology, node: NodeIndex) -> String {
-    let slots = holdings::owned(topology, node, &SlotSet::full());
+    let slots = topology.slots_of(node, &SlotSet::full());
     let ranges = slots
         .ranges()
         .map(|(first, last)| format!("{first}-{last}"));

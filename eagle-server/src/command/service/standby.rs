@@ -4,8 +4,9 @@
 //! Only the last position of a promotion stays, until the promotion is complete.
 
 use crate::command::notify::end::commit;
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
 use eagle_admin::{StandbyPosition, position_key};
+use eagle_base::clock::unix_ms;
 use eagle_cluster::SLOT_COUNT;
 use eagle_core::store::Access;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
@@ -52,7 +53,9 @@ pub(in crate::command) fn is_position_outdated(node: &Node, key: &[u8], position
 }
 
 fn takes_writes(node: &Node) -> bool {
-    node.loading.current().is_none() && !node.following.is_replica() && !node.holds_own_writes()
+    node.files.loading.current().is_none()
+        && !node.replication.following.is_replica()
+        && !node.holds_own_writes()
 }
 
 /// Called several times a second.

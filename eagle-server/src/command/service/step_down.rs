@@ -7,7 +7,6 @@ use crate::node::shutdown::{Scheduled, ShutdownRequest};
 use crate::session::{PauseMode, PausedBy};
 use eagle_base::clock::steady_ms;
 use eagle_base::config::EvictionPolicy;
-use eagle_cluster::lossless;
 use eagle_core::pmem::Lack;
 use eagle_core::store::SLOTS;
 use eagle_persist::aof::Mode;
@@ -31,7 +30,7 @@ fn has_slots(node: &Node) -> bool {
 pub(crate) fn can_write(node: &Node) -> bool {
     let config = node.config.load();
     let lacks_files = || {
-        let figures = node.append_log.figures();
+        let figures = node.files.append_log.figures();
         figures.mode == Mode::First && figures.past.has_failed
     };
     // A cache can evict keys to make room. So its disk counts as full only if a write was recently refused for lack of room.
@@ -39,7 +38,7 @@ pub(crate) fn can_write(node: &Node) -> bool {
         node.keyspace.lack() == Lack::Disk
             && node.keyspace.headroom().is_short()
             && (config.memory.maxmemory_policy == EvictionPolicy::NoEviction
-                || node.health.pool_refusals.are_recent(steady_ms()))
+                || node.stats.health.pool_refusals.are_recent(steady_ms()))
     };
     !(node.is_damaged()
         || saving::write_refusal(node, &config).is_some()
@@ -64,13 +63,13 @@ pub fn keeps_from_ending(node: &Node, request: ShutdownRequest) -> bool {
 /// Tells lossless failover whether writes are paused for a shutdown.
 pub(super) fn set_ending(node: &Node, is_ending: bool) {
     if let Some(cluster) = &node.cluster {
-        lossless::gate(cluster).set_ending(is_ending);
+        cluster.gate().set_ending(is_ending);
     }
 }
 
 /// Has a replica take the slots now, and not only after `cluster-node-timeout`. Writes must be paused.
 pub fn hand_over(node: &Node, scheduled: Scheduled) {
-    let stands = || node.shutdown.stands(scheduled);
+    let stands = || node.process.shutdown.stands(scheduled);
     if !has_slots(node) {
         return;
     }
@@ -91,26 +90,26 @@ pub(super) fn has_handed_over(node: &Node) -> bool {
         .cluster
         .as_ref()
         .is_some_and(|cluster| cluster.topology().my_primary().is_some());
-    is_demoted && wait_until(ANSWER_MAX, || node.following.is_replica())
+    is_demoted && wait_until(ANSWER_MAX, || node.replication.following.is_replica())
 }
 
 /// Asks the cluster to fail this primary over to a replica, without shutting down. `cause` is written to the log. Returns true if a
 /// failover was requested.
 pub(crate) fn yield_slots(node: &Node, cause: &str) -> bool {
-    if !has_slots(node) || node.replicas.is_empty() {
+    if !has_slots(node) || node.replication.replicas.is_empty() {
         return false;
     }
     // A shutdown pauses the writers too, and ends its pause.
-    let _held = node.shutdown.hold_dataset();
-    if node.shutdown.is_scheduled() {
+    let _held = node.process.shutdown.hold_dataset();
+    if node.process.shutdown.is_scheduled() {
         return false;
     }
-    let pause = &node.pause;
+    let pause = &node.clients.pause;
     pause.start(PausedBy::Server, u64::MAX, PauseMode::Write, steady_ms());
     let asks = has_successor(node);
     if asks {
         tracing::warn!("Asking the cluster for a failover, as {cause}");
-        await_election(node, || !node.shutdown.is_scheduled());
+        await_election(node, || !node.process.shutdown.is_scheduled());
     }
     pause.end(PausedBy::Server);
     asks
@@ -120,7 +119,10 @@ pub(crate) fn yield_slots(node: &Node, cause: &str) -> bool {
 fn has_successor(node: &Node) -> bool {
     let head = node.keyspace.ring_head();
     primary::ask_for_acks(node, head);
-    !node.replicas.is_empty() && wait_until(ANSWER_MAX, || node.replicas.count_acked(head) > 0)
+    !node.replication.replicas.is_empty()
+        && wait_until(ANSWER_MAX, || {
+            node.replication.replicas.count_acked(head) > 0
+        })
 }
 
 /// Asks for a failover, and waits for it as long as that `is_wanted`.

@@ -68,6 +68,7 @@ pub(crate) fn keep_one(node: &Node, mut pools: Vec<SupersededPool>) {
     }
     for marker in disposal::numbered(&home, "unclean") {
         if node
+            .storage
             .opened
             .0
             .quarantined
@@ -86,7 +87,7 @@ pub(crate) fn keep_one(node: &Node, mut pools: Vec<SupersededPool>) {
         );
     }
     record(node, &home, &pools);
-    *node.services().files.superseded_pools() = pools;
+    *node.files.superseded_pools() = pools;
 }
 
 fn record(node: &Node, home: &Path, pools: &[SupersededPool]) {
@@ -101,8 +102,8 @@ fn record(node: &Node, home: &Path, pools: &[SupersededPool]) {
 /// Deletes the superseded pools if their disk space is needed for writes, or for the next snapshot or rewrite. Returns quickly if there is
 /// no such pool.
 pub(in crate::command) fn give_way(node: &Node) {
-    let mut pools = node.services().files.superseded_pools();
-    let is_sound = || node.is_serving.load(Acquire) && !node.is_damaged();
+    let mut pools = node.files.superseded_pools();
+    let is_sound = || node.process.is_serving.load(Acquire) && !node.is_damaged();
     let Some(pool) = pools.first().filter(|_| is_sound()) else {
         return;
     };

@@ -15,10 +15,10 @@ use crate::command::run::batch::Batch;
 use crate::command::service::replication::ancestry;
 use crate::command::service::saving::{self, Present};
 use crate::command::source::failure;
-use crate::node::services::FilesEnd;
-use crate::node::{Node, Thread, unix_ms};
+use crate::node::start::FilesEnd;
+use crate::node::{Node, Thread};
 use crate::session::{ClientInfo, Origin, Routing, Session};
-use eagle_base::clock::steady_ms;
+use eagle_base::clock::{steady_ms, unix_ms};
 use eagle_base::config::Config;
 use eagle_base::config::special::os_error_text;
 use eagle_base::position::Position;
@@ -66,7 +66,10 @@ pub(crate) fn load_to_end(
     let (total_bytes, now_s) = (total_bytes(place, manifest)?, unix_ms() / 1000);
     let quiet_bytes = config.debug.loading_process_events_interval_bytes;
     // Held to the end of this function, as libraries belong to the dataset.
-    let guard = node.loading.begin(total_bytes, quiet_bytes.into(), now_s);
+    let guard = node
+        .files
+        .loading
+        .begin(total_bytes, quiet_bytes.into(), now_s);
     node.follow_compression();
     let mut replay = Replay {
         thread: Rc::new(Thread::new(node.clone())),
@@ -121,12 +124,18 @@ pub(crate) fn adopt_at(
     let keyspace = &node.keyspace;
     if let Some(offset) = end.offset {
         let kept_bytes = node.config.load().kept_log_bytes();
-        (node.history.skip_to(keyspace, offset, kept_bytes)).map_err(io::Error::other)?;
+        (node
+            .replication
+            .history
+            .skip_to(keyspace, offset, kept_bytes))
+        .map_err(io::Error::other)?;
     }
     let position = ancestry::note_loaded(node, position);
     let cause = ancestry::cause_of_start(node);
-    node.history.begin_after(keyspace, position, cause);
-    let id = node.history.identity().id;
+    node.replication
+        .history
+        .begin_after(keyspace, position, cause);
+    let id = node.replication.history.identity().id;
     let stream = keyspace.ring_is_on().then(|| StreamEnd {
         history: &id,
         position: keyspace.ring_head(),
@@ -283,10 +292,10 @@ impl Replay<'_> {
         .map_err(|error| error.to_string())?;
         saving::log_notes(&loaded);
         self.end.offset = offset::of_base(&loaded.notes);
-        node.following.note_origin(&loaded.notes);
+        node.replication.following.note_origin(&loaded.notes);
         saving::add_functions(node, &loaded.functions, Present::Kept)?;
-        node.loaded.keys.store(loaded.keys, Relaxed);
-        node.loaded.expired.store(loaded.expired, Relaxed);
+        node.files.loaded.keys.store(loaded.keys, Relaxed);
+        node.files.loaded.expired.store(loaded.expired, Relaxed);
         Ok(loaded.bytes)
     }
 
@@ -403,7 +412,7 @@ impl Replay<'_> {
         }
         if let Some(error) = failure::error_in(argv, reply) {
             let (ends, command) = (("server", "AOF-loading-client"), argv[0].escape_ascii());
-            let errors = &batch.thread.node.errors;
+            let errors = &batch.thread.node.stats.errors;
             errors.note_unexpected(ends, &error, &command.to_string());
             let may_skip = self.config.replication.replica_skip_unknown_commands;
             // The MULTI is missing, so the commands before this EXEC have already run one by one.
@@ -420,11 +429,11 @@ impl Replay<'_> {
 /// The session in which the requests of a file run.
 fn session(node: &Node) -> Session {
     let nobody = String::new;
-    let id = node.clients.next_id();
+    let id = node.clients.registry.next_id();
     let info = ClientInfo::new(id, nobody(), nobody(), None, -1, steady_ms());
-    let mut session = Session::new(Arc::new(info), &node.acl.primary());
+    let mut session = Session::new(Arc::new(info), &node.clients.acl.primary());
     session.routing = Some(Routing::Redirect);
-    session.set_origin(Origin::File);
+    session.origin = Origin::File;
     session.authenticated = true;
     session
 }

@@ -3,9 +3,12 @@
 use crate::command::request::types::DataType;
 use crate::command::service::saving;
 use crate::command::{self, Batch, Flow, run};
-use crate::node::{Node, Thread, unix_ms};
+use crate::node::process::Process;
+use crate::node::{Node, Thread};
+use crate::session::Origin;
 use crate::session::{ClientInfo, Session};
 use eagle_acl::Acl;
+use eagle_base::clock::unix_ms;
 use eagle_base::config::topic::{Permission, PoolLog};
 use eagle_base::config::{Config, Live};
 use eagle_base::propagation::{filler, parse_request};
@@ -78,21 +81,20 @@ impl Server {
         let (keyspace, report) = Keyspace::open(&PoolOptions::in_memory(256 << 20)).unwrap();
         let node = Arc::new(Node::new(
             Live::new(config),
-            None,
-            Acl::new(command::acl_catalogue()),
+            Process::new(None, Instant::now(), Arc::default(), command::SOURCES),
+            Arc::new(Acl::new(command::acl_catalogue())),
             Arc::new(keyspace),
             None,
             (report, Duration::ZERO),
-            Instant::now(),
         ));
         node.follow_ring();
         Server::client_of(node)
     }
 
     pub fn client_of(node: Arc<Node>) -> Server {
-        let (id, nobody) = (node.clients.next_id(), String::new);
+        let (id, nobody) = (node.clients.registry.next_id(), String::new);
         let info = ClientInfo::new(id, nobody(), nobody(), None, -1, unix_ms());
-        let mut session = Session::new(Arc::new(info), node.acl.default_user());
+        let mut session = Session::new(Arc::new(info), node.clients.acl.default_user());
         session.authenticated = true;
         Server {
             thread: Rc::new(Thread::new(node.clone())),
@@ -148,9 +150,11 @@ impl Server {
     pub fn replay(&mut self, bytes: &[u8]) {
         for argv in requests(bytes) {
             // Clients may not send the stored bytes of a sketch.
-            self.session.is_primary = argv[0].ends_with(b".PIECE");
+            if argv[0].ends_with(b".PIECE") {
+                self.session.origin = Origin::Primary;
+            }
             self.must(&argv);
-            self.session.is_primary = false;
+            self.session.origin = Origin::Client;
         }
     }
 
@@ -204,7 +208,7 @@ impl Server {
             replaces: true,
             ..saving::load_options(&node.config.load())
         };
-        let guard = node.loading.begin(bytes, u64::MAX, 0);
+        let guard = node.files.loading.begin(bytes, u64::MAX, 0);
         load::load_from(&node.keyspace, file, bytes, &options, &guard, || Ok(())).map(drop)
     }
 

@@ -8,10 +8,10 @@ use eagle_cluster::SlotSet;
 use eagle_core::resp::Reply;
 use eagle_core::store::{Access, key_slot};
 use eagle_persist::encoder::Spelling;
+use eagle_rdb::Value;
 use eagle_rdb::module_fields::FieldWriter;
 use eagle_rdb::module_type::{Budget, Coding};
-use eagle_rdb::module_value::AnyValue;
-use eagle_rdb::reader::{AnyRecord, Reader};
+use eagle_rdb::reader::{Reader, Record};
 use eagle_rdb::{Compression, Format, VERSION, VERSION_MAX, VERSION_VALKEY, dump};
 use std::collections::HashMap;
 
@@ -89,14 +89,14 @@ fn a_value_in_a_snapshot_is_a_payload_for_restore() {
     assert_copies_are_equal(|source, target| {
         let (file, _) = source.save(Spelling::Snapshot, Format::whole(VERSION_VALKEY));
         let mut reader = Reader::begin(&file[..], file.len() as u64, true).unwrap();
-        let mut restore = |record: AnyRecord<'_>| {
-            if let AnyRecord::Key(key) = record {
+        let mut restore = |record: Record<'_>| {
+            if let Record::Key(key) = record {
                 let payload = dump::seal([&[key.kind], key.encoded].concat());
                 let at_ms = key.expires_at_ms.unwrap_or(0).to_string();
                 target.must(&[b"RESTORE", &key.key, at_ms.as_bytes(), &payload, b"ABSTTL"]);
             }
         };
-        while reader.next_any(&mut restore).unwrap().is_some() {}
+        while reader.next(&mut restore).unwrap().is_some() {}
     });
 }
 
@@ -267,10 +267,8 @@ fn a_module_value_has_its_id_and_another_version_is_refused() {
         assert!(codec.reads.contains(&codec.version) && *codec.reads.end() < 1023);
         server.build(&Sample::small(of).next().unwrap());
         let payload = server.dump();
-        let read = dump::read_any_unchecked(&payload);
-        assert!(matches!(read, Ok(AnyValue::Module(value)) if value.of.id == of.id));
-        let unknown = dump::read(&payload).unwrap_err().to_string();
-        assert!(unknown.contains(&format!("'{}'", codec.name)), "{unknown}");
+        let read = dump::read_unchecked(&payload);
+        assert!(matches!(read, Ok(Value::Module(value)) if value.of.id == of.id));
         // After the type byte and the form of the length, the ID has eight bytes. Its lowest ten bits are the version.
         let mut later = dump::open(&payload).unwrap().to_vec();
         later[8] |= 3;

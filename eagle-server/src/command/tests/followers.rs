@@ -7,7 +7,7 @@ use crate::repl::Recoder;
 use eagle_core::store::Access;
 use eagle_persist::encoder::Spelling;
 use eagle_rdb::module_type::Recipient;
-use eagle_rdb::reader::{AnyRecord, Reader};
+use eagle_rdb::reader::{Reader, Record};
 use eagle_rdb::{
     Format, Lack, VERSION, VERSION_ACTIVE, VERSION_MAX, VERSION_TIMED, VERSION_VALKEY, convert,
     dump,
@@ -157,8 +157,8 @@ fn a_snapshot_lacks_what_the_entry_says() {
                 let name = format!("{} in version {}", sample.name, format.version);
                 let (file, left_out) = primary.save(Spelling::Snapshot, format);
                 let mut reader = Reader::begin(&file[..], file.len() as u64, true).unwrap();
-                let is_readable = |record: AnyRecord<'_>| !matches!(record, AnyRecord::Key(key) if !format.knows(key.kind));
-                while let Some(is_readable) = reader.next_any(is_readable).unwrap() {
+                let is_readable = |record: Record<'_>| !matches!(record, Record::Key(key) if !format.knows(key.kind));
+                while let Some(is_readable) = reader.next(is_readable).unwrap() {
                     assert!(is_readable, "{name}");
                 }
                 let lacks = left_out.lacks();

@@ -6,7 +6,7 @@
 use super::status::printable;
 use crate::node::Node;
 use eagle_admin::{Observer, Overview};
-use eagle_cluster::Cluster;
+use eagle_cluster::{Cluster, Entrance};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -52,7 +52,11 @@ impl Rounds {
     /// The thread has no reference to the node, so the shutdown need not wait for it.
     fn start(&self, node: &Node, cluster: &Cluster, mut observer: Observer) {
         let (login, shared) = (node.login(), self.state.clone());
-        let nodes = cluster.try_look(|state| state.nodes_text(login.connector.is_some()));
+        let entrance = Entrance {
+            has_tls: login.connector.is_some(),
+            local: None,
+        };
+        let nodes = cluster.try_look(|state| state.nodes_text(entrance));
         let thread = std::thread::Builder::new().name("overview".into());
         let started = thread.spawn(move || {
             let overview = nodes.and_then(|nodes| observer.ask_as_node(&nodes, &login));

@@ -22,7 +22,7 @@ const HIDE_LOST_REPLICAS: [Reason; 2] = [Reason::ClusterDown, Reason::SlotsUnser
 
 pub(super) fn start(node: &Node) -> Event {
     let started = concat!("Started, version ", env!("CARGO_PKG_VERSION"));
-    match &node.opened.0 {
+    match &node.storage.opened.0 {
         report if report.quarantined.is_some() => (
             Tone::Warning,
             format!("{started}. The pool could not be trusted and was set aside"),
@@ -46,14 +46,14 @@ pub(super) struct Events {
 
 impl Events {
     pub(super) fn new(node: &Node) -> Events {
-        let link = node.following.link();
+        let link = node.replication.following.link();
         let topology = node.cluster.as_ref().map(|cluster| cluster.topology());
         Events {
             judgement: Judgement::default(),
             config: node.config.snapshot(),
             members: topology.map_or_else(Members::new, |topology| members(&topology)),
             primary: link.map(|link| format!("{}:{}", link.primary.host, link.primary.port)),
-            saves: node.saving.past().saves,
+            saves: node.files.saving.past().saves,
         }
     }
 

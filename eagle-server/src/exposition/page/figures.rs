@@ -65,13 +65,19 @@ struct Reading {
 impl Reading {
     fn of(node: &Node) -> Reading {
         let entries = command::table().entries().iter();
-        let used = entries.filter(|entry| node.stats.sum(|w| &w.commands[entry.id].calls) > 0);
-        let commands = used.map(|entry| (entry.full_name.as_str(), node.stats.command(entry.id)));
+        let used =
+            entries.filter(|entry| node.stats.workers.sum(|w| &w.commands[entry.id].calls) > 0);
+        let commands = used.map(|entry| {
+            (
+                entry.full_name.as_str(),
+                node.stats.workers.command(entry.id),
+            )
+        });
         Reading {
             at: Instant::now(),
             errors: errors(node),
-            evictions: node.stats.evicted_keys.value(),
-            paging: node.paging.figures(&node.keyspace),
+            evictions: node.stats.workers.evicted_keys.value(),
+            paging: node.storage.paging.figures(&node.keyspace),
             commands: commands.collect(),
         }
     }
@@ -138,7 +144,7 @@ impl Meter {
             known(disks.map(|disk| disk.free).min()),
             known(lag_bytes(node)),
             rate(now.evictions.saturating_sub(last.evictions), last),
-            node.clients.len() as f32,
+            node.clients.registry.len() as f32,
             f32::from(level as u8),
         ];
         let commands = now
@@ -171,7 +177,7 @@ impl Meter {
 
 /// The error replies so far. Redirections are not counted: they are how clients find their way in a cluster.
 fn errors(node: &Node) -> u64 {
-    let counts = node.errors.public_counts().into_iter();
+    let counts = node.stats.errors.public_counts().into_iter();
     let errors = counts.filter(|(code, _)| !["MOVED", "ASK", "REDIRECT"].contains(code));
     errors.map(|(_, count)| count).sum()
 }
@@ -185,7 +191,7 @@ pub(super) fn memory_limit(node: &Node, measured: &Measured) -> (u64, &'static s
     };
     let available = process::available_bytes().map_or(u64::MAX, |free| free + room.used);
     let memory = available.min(process::machine_bytes());
-    match memory < limit && !node.paging.is_on() {
+    match memory < limit && !node.storage.paging.is_on() {
         true => (memory, "the machine's memory"),
         false => (limit, bound),
     }
@@ -194,7 +200,7 @@ pub(super) fn memory_limit(node: &Node, measured: &Measured) -> (u64, &'static s
 /// How far the slowest replica is behind; `None` without one.
 fn lag_bytes(node: &Node) -> Option<u64> {
     let written = node.keyspace.ring_head();
-    let replicas = node.replicas.all();
+    let replicas = node.replication.replicas.all();
     // A replica that has just come online has acknowledged nothing yet.
     let online = replicas
         .iter()

@@ -73,7 +73,10 @@ impl Survey {
     /// The work of one tick.
     pub(super) fn step(&mut self, node: &Node) {
         let began = Instant::now();
-        node.monitors.key_samples.want(steady_ms() + SAMPLING_MS);
+        node.clients
+            .monitors
+            .key_samples
+            .want(steady_ms() + SAMPLING_MS);
         // At least one step, however busy the machine is.
         while self.passed_at.is_none_or(|at| at.elapsed() >= REST) {
             if self.scan(node).is_none() || began.elapsed() >= STEP {
@@ -84,7 +87,7 @@ impl Survey {
 
     /// Measures the largest keys again, as they may have changed or gone, and the hot ones, as they may have grown.
     pub(super) fn rank(&mut self, node: &Node) -> Ranking {
-        let (hot, samples) = node.monitors.key_samples.ranking();
+        let (hot, samples) = node.clients.monitors.key_samples.ranking();
         let names = self
             .largest
             .iter()

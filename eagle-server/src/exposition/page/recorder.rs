@@ -74,7 +74,7 @@ fn run(records: &Records, ended: &Receiver<()>) {
     while goes_on() {
         let now_s = unix_ms() / 1000;
         let is_viewed = records.viewed_at_s.load(Ordering::Relaxed).abs_diff(now_s) <= VIEWED_S;
-        if is_viewed && is_sound && node.is_serving.load(Ordering::Acquire) {
+        if is_viewed && is_sound && node.process.is_serving.load(Ordering::Acquire) {
             let survey = survey.get_or_insert_with(Survey::default);
             // A damaged value makes its reader panic, and the disk may fail. Then the timeline matters all the more.
             let stepped = catch_unwind(AssertUnwindSafe(|| {
@@ -138,8 +138,8 @@ impl<'a> Keeper<'a> {
             written_at: Instant::now(),
             has_failed: false,
         };
-        let home = node.services().shm_pool.get().map(|shm| shm.home());
-        let path = home.or(node.opened.0.path.as_deref());
+        let home = node.storage.shm_pool.get().map(|shm| shm.home());
+        let path = home.or(node.storage.opened.0.path.as_deref());
         let path: Option<PathBuf> = path.map(|pool| pool.with_added_extension("timeline"));
         match path.as_deref().map(TimelineFile::open) {
             None => {}

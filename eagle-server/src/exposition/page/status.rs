@@ -6,8 +6,8 @@ use crate::command::{self, Lookup, health, key_names};
 use crate::exposition::{busiest_slots, replication};
 use crate::node::Node;
 use crate::repl::Phase;
-use eagle_base::clock::steady_s;
-use eagle_base::clock::unix_ms;
+use eagle_base::clock::{steady_s, unix_ms};
+use eagle_cluster::Entrance;
 use eagle_core::store::DATABASES_MAX;
 use eagle_metrics::advice::advice;
 use eagle_metrics::losses::FAILURES;
@@ -55,10 +55,10 @@ fn describe(records: &Records, node: &Node, shows_keys: bool) -> Value {
     let (config, measured) = (node.config.load(), health::measured(node));
     let latest = records.latest.lock().clone();
     let figures: BTreeMap<&str, f32> = timeline::names().into_iter().zip(latest.figures).collect();
-    let link = node.following.link();
+    let link = node.replication.following.link();
     let cluster = node.cluster.as_ref().map(|cluster| {
         json!({
-            "nodes": cluster.try_look(|state| state.nodes_text(false)).unwrap_or_default(),
+            "nodes": cluster.try_look(|state| state.nodes_text(Entrance::default())).unwrap_or_default(),
             "silent": measured.silent_nodes,
             "busiest": busiest_slots(node),
             "overview": records.cluster.look(node, cluster, shows_keys),
@@ -67,11 +67,11 @@ fn describe(records: &Records, node: &Node, shows_keys: bool) -> Value {
     let report = *node.archiving().report.lock();
     let is_archived = node.config.load().archive.archive_mode;
     let losses = health::losses(node).into_iter().flatten().zip(FAILURES);
-    let slow = node.slowlog.newest(SLOW_MAX);
+    let slow = node.stats.slowlog.newest(SLOW_MAX);
     json!({
         "port": config.network.port,
         "primary": link.map(|link| format!("{}:{}", link.primary.host, link.primary.port)),
-        "uptime_s": node.started.elapsed().as_secs(),
+        "uptime_s": node.process.started.elapsed().as_secs(),
         "snapshot_at_s": measured.snapshot_at_s,
         "archived_at_s": is_archived.then_some(report.archived_ms / 1000),
         "standby_at_s": node.is_standby().then_some(report.applied_ms / 1000),
@@ -94,7 +94,7 @@ fn describe(records: &Records, node: &Node, shows_keys: bool) -> Value {
 }
 
 fn replicas(node: &Node) -> Value {
-    let (replicas, written) = (node.replicas.all(), node.keyspace.ring_head());
+    let (replicas, written) = (node.replication.replicas.all(), node.keyspace.ring_head());
     let named = replication::names(&replicas).into_iter().zip(&replicas);
     let described = named.map(|(name, replica)| {
         json!({

@@ -82,7 +82,7 @@ impl Acceptor {
             match acceptor.accept_until(&mut is_for_worker).await {
                 Ok(End::Stopped) => acceptor.leave_to_worker().await,
                 Ok(End::Closed) => return Ok(()),
-                Err(_) if acceptor.node.shutdown.is_requested() => return Ok(()),
+                Err(_) if acceptor.node.process.shutdown.is_requested() => return Ok(()),
                 Err(error) => {
                     tracing::error!("Can't wait for client connections: {error}");
                     tokio::time::sleep(RETRY_PAUSE).await;
@@ -127,7 +127,7 @@ impl Acceptor {
         loop {
             let accepted = tokio::select! {
                 biased;
-                () = self.node.shutdown.requested() => return Ok(End::Closed),
+                () = self.node.process.shutdown.requested() => return Ok(End::Closed),
                 accepted = listener.async_io(Interest::READABLE, accept) => accepted,
             };
             match accepted {
@@ -170,7 +170,7 @@ impl Acceptor {
         const SPARE: usize = 32;
         let node = &self.node;
         if descriptors::check(socket, Use::Client).is_err() {
-            let shortage = node.services().measured.descriptor_shortage();
+            let shortage = node.stats.measured.descriptor_shortage();
             shortage.note(steady_ms());
             return false;
         }
@@ -178,12 +178,13 @@ impl Acceptor {
         // The system gives out the lowest free descriptor, so a descriptor below `maxclients` proves that there is room. Only for a higher
         // one, count the connections that wait for a worker, which takes one lock for each worker.
         (socket.as_raw_fd() as usize) < clients_max
-            || self.team.arrivals() < SPARE + clients_max.saturating_sub(node.clients.len())
+            || self.team.arrivals()
+                < SPARE + clients_max.saturating_sub(node.clients.registry.len())
     }
 
     #[cold]
     fn report(&self, error: &io::Error) {
-        let shortage = self.node.services().measured.descriptor_shortage();
+        let shortage = self.node.stats.measured.descriptor_shortage();
         let now_ms = steady_ms();
         let lacks_descriptors = matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE));
         if !(lacks_descriptors && shortage.are_recent(now_ms)) {

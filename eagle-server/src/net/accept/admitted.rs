@@ -56,9 +56,10 @@ impl Drop for Admitted {
         if !self.turn_changes.is_empty() {
             node.tell_caches(|tracking, to| tracking.broadcast(&self.turn_changes, to));
         }
-        self.session.discard(&node.watch, node.keyspace.watchers());
-        node.clients.forget_memory(&self.session.info);
-        node.clients.remove(self.session.info.id);
+        self.session
+            .discard(&node.clients.watch, node.keyspace.watchers());
+        node.clients.registry.forget_memory(&self.session.info);
+        node.clients.registry.remove(self.session.info.id);
         node.forget_listener(&self.session.info);
         node.end_tracking(&self.session.info);
     }

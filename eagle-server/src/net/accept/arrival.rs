@@ -41,7 +41,7 @@ pub(in crate::net) async fn serve_next(reactor: Rc<Reactor>) {
 
 fn serve_unix(reactor: Rc<Reactor>, stream: UnixStream, path: &str) {
     if stream.set_nonblocking(true).is_ok() {
-        let id = reactor.thread.node.clients.next_id();
+        let id = reactor.thread.node.clients.registry.next_id();
         let addr = format!("{path}:0");
         let info = ClientInfo::new(
             id,
@@ -85,7 +85,7 @@ const FULL: &str = "-ERR max number of clients reached\r\n";
 
 /// Refuses a new connection because there are too many clients, before it is handed to a worker thread.
 pub(in crate::net) fn turn_away(node: &Node, incoming: Incoming) {
-    node.stats.worker().connections_rejected.add(1);
+    node.stats.workers.worker().connections_rejected.add(1);
     match incoming {
         Incoming::Tcp(stream) => refuse(stream.into(), FULL),
         Incoming::Unix(stream, _) => refuse(stream.into(), FULL),
@@ -111,7 +111,7 @@ async fn serve_tls(reactor: &Reactor, stream: std::net::TcpStream) {
     info.is_tls = true;
     let (node, info) = (&thread.node, Arc::new(info));
     let Some(mut connection) = admit(thread, info.clone()).map(Box::new) else {
-        return node.tls.tally.log(format_args!(
+        return node.process.tls.tally.log(format_args!(
             "Error accepting a client connection: max number of clients reached (addr={peer} laddr={})",
             info.laddr
         ));
@@ -137,7 +137,7 @@ fn set_up(node: &Node, stream: &std::net::TcpStream) -> io::Result<(ClientInfo, 
     stream.set_nonblocking(true)?;
     let local = stream.local_addr()?;
     let info = ClientInfo::new(
-        node.clients.next_id(),
+        node.clients.registry.next_id(),
         peer.to_string(),
         local.to_string(),
         Some(peer),
@@ -151,7 +151,7 @@ fn set_up(node: &Node, stream: &std::net::TcpStream) -> io::Result<(ClientInfo, 
 fn is_protected(node: &Node, peer: SocketAddr) -> bool {
     let config = node.config.load();
     config.network.protected_mode
-        && node.acl.default_user().user().is_nopass()
+        && node.clients.acl.default_user().user().is_nopass()
         && !peer.ip().to_canonical().is_loopback()
 }
 
@@ -164,11 +164,11 @@ const PROTECTED: &str = "-DENIED EagleDB is running in protected mode because pr
 fn admit(thread: &Rc<Thread>, info: Arc<ClientInfo>) -> Option<Connection> {
     let node = &thread.node;
     let clients_max = node.config.load().clients.maxclients as usize;
-    if !node.clients.insert(info.clone(), clients_max) {
+    if !node.clients.registry.insert(info.clone(), clients_max) {
         thread.stats.connections_rejected.add(1);
         return None;
     }
-    let mut session = Session::new(info, node.acl.default_user());
+    let mut session = Session::new(info, node.clients.acl.default_user());
     thread.with_config(|config| {
         session.may_use_sentinel = !config.sentinel.cluster_sentinel_name.is_empty();
         (session.info).hide_cluster(config.sentinel.cluster_sentinel_port != 0);

@@ -27,10 +27,10 @@ impl Connection {
         });
         let accepted = tokio::select! {
             () = killed => return None,
-            accepted = accept(&node.tls, &info, socket, reactor) => accepted?,
+            accepted = accept(&node.process.tls, &info, socket, reactor) => accepted?,
         };
         // The default user may have got a password meanwhile.
-        self.session.log_out(node.acl.default_user());
+        self.session.log_out(node.clients.acl.default_user());
         self.log_in_by_certificate(&accepted, &node.config.load());
         self.tls = Some(Arc::new(accepted.records));
         self.tls.clone()
@@ -42,13 +42,13 @@ impl Connection {
         let names = accepted.names(config.tls.tls_auth_clients_user);
         let mut users = names
             .iter()
-            .filter_map(|name| node.acl.find(name.as_bytes()));
+            .filter_map(|name| node.clients.acl.find(name.as_bytes()));
         if let Some(user) = users.find(|user| user.user().is_enabled()) {
             self.session.log_in(user.clone());
             // As in AUTH: a concurrent deletion of the user may have looked for its clients before this login.
             self.session.closing |= user.is_gone();
         } else if let Some(name) = names.first() {
-            node.tls.tally.unknown_users.add_one();
+            node.process.tls.tally.unknown_users.add_one();
             command::note_unknown_certificate(node, &self.session.info, name.as_bytes(), unix_ms());
         }
     }

@@ -133,7 +133,7 @@ impl Connection {
                     "Replica generated a reply to command '{command}', disconnecting it: {}",
                     feed.replica().name()
                 );
-                let errors = &self.thread.node.errors;
+                let errors = &self.thread.node.stats.errors;
                 errors.note_unexpected(("master", "replica"), self.out.as_bytes(), command);
                 return false;
             }

@@ -79,7 +79,7 @@ impl Connection {
     /// Waits until a request that was held may be tried again.
     async fn wait_paused<S: ClientStream>(&mut self, stream: &mut S, hold: Hold) -> Next {
         let (node, info) = (self.thread.node.clone(), self.session.info.clone());
-        let is_paused = node.pause.present().is_some();
+        let is_paused = node.clients.pause.present().is_some();
         info.blocked.store(is_paused, Ordering::Relaxed);
         // Earlier replies are sent meanwhile. The request may be waiting for them to be sent, so it is retried after a
         // write.
@@ -90,8 +90,8 @@ impl Connection {
             .filter(|_| hold.ends_with_client);
         let mut ended = pin!(async {
             match held_by {
-                Some(mode) => node.pause.outlast(mode).await,
-                None => node.pause.wait(hold.wait_ms).await,
+                Some(mode) => node.clients.pause.outlast(mode).await,
+                None => node.clients.pause.wait(hold.wait_ms).await,
             }
         });
         loop {
@@ -127,7 +127,7 @@ impl Connection {
         if std::mem::take(&mut self.session.awaits_end)
             && let Ok(second) = SockRef::from(&*stream).try_clone()
         {
-            self.thread.node.shutdown.keep_open(second);
+            self.thread.node.process.shutdown.keep_open(second);
             // The client waits for the process to exit, and would mistake TLS's `close_notify` for the exit.
             self.tls.iter().for_each(|tls| tls.omit_goodbye());
         }
@@ -169,7 +169,7 @@ impl Connection {
                 bytes_out: answer.reply.len() as u64,
                 ..usage
             };
-            self.thread.node.slot_stats.add(slot, usage);
+            self.thread.node.stats.slot_stats.add(slot, usage);
         }
         self.note_written();
         self.session.closing |= answer.closing;

@@ -142,7 +142,10 @@ impl Idle {
         if self.held_for == 0 {
             return None;
         }
-        let (ticket, durable) = (self.session.ticket.get(), &thread.node.append_log.durable);
+        let (ticket, durable) = (
+            self.session.ticket.get(),
+            &thread.node.files.append_log.durable,
+        );
         let position = self.held_for - u64::from(ticket.is_some());
         let confirmation =
             ticket.map(|ticket| thread.lossless.confirm(ticket, position, steady_ms));

@@ -258,7 +258,7 @@ impl Connection {
         let Some((slot, usage)) = usage else { return };
         match flow {
             Flow::Blocked(_) => self.session.awaited_slot = Some((slot, usage)),
-            _ => self.thread.node.slot_stats.add(slot, usage),
+            _ => self.thread.node.stats.slot_stats.add(slot, usage),
         }
     }
 

@@ -56,7 +56,7 @@ impl Replies {
     pub fn of(node: &Node) -> Replies {
         Replies {
             gate: Some(Gate {
-                durable: node.append_log.durable.clone(),
+                durable: node.files.append_log.durable.clone(),
                 keyspace: node.keyspace.clone(),
                 held_for: 0,
             }),

@@ -95,7 +95,8 @@ impl Connection {
 
     fn clients_take_much(&self) -> bool {
         let maxmemory = self.thread.with_config(|config| config.memory.maxmemory);
-        maxmemory != 0 && self.thread.node.clients.counted_memory() > maxmemory / MUCH_SHARE
+        maxmemory != 0
+            && self.thread.node.clients.registry.counted_memory() > maxmemory / MUCH_SHARE
     }
 
     /// Whether further requests should wait until `unsent` bytes of replies are written, because more replies would make a cache evict
@@ -112,13 +113,13 @@ impl Connection {
                 && memory.maxmemory_policy != EvictionPolicy::NoEviction
                 && config.client_bytes_max() == Some(u64::MAX)
                 && (limit.normal.hard_bytes_max, limit.normal.soft_bytes_max) == (0, 0)
-                && node.clients.counted_memory() + self.out.len() as u64
+                && node.clients.registry.counted_memory() + self.out.len() as u64
                     > memory.maxmemory / MUCH_SHARE
         });
         // With one of Redis's own eviction policies, do not limit replies until the first key has been evicted. Redis does not limit them
         // either.
         is_short
-            && (node.keyspace.density().is_on() || node.stats.evicted_keys.value() > 0)
+            && (node.keyspace.density().is_on() || node.stats.workers.evicted_keys.value() > 0)
             && info.kind() == ClientKind::Normal
             && self.input.len() < unsent.min(self.query_bytes_max())
     }
@@ -138,7 +139,9 @@ impl Connection {
     pub(in crate::net) fn count_memory(&self) {
         let node = &self.thread.node;
         if let Some(bytes_max) = self.thread.with_config(Config::client_bytes_max) {
-            node.clients.count_memory(&self.session.info, bytes_max);
+            node.clients
+                .registry
+                .count_memory(&self.session.info, bytes_max);
         }
     }
 
@@ -159,11 +162,11 @@ impl Connection {
         }
         let node = &self.thread.node;
         if !self.session.authenticated && info.waiting_bytes() > OUTPUT_BYTES_BEFORE_LOGIN_MAX {
-            node.clients.end_unbuilt(info, self.replies.len());
+            node.clients.registry.end_unbuilt(info, self.replies.len());
             return true;
         }
         let limits = &node.config.load().clients.client_output_buffer_limit;
-        node.clients.enforce_output_limit(info, limits)
+        node.clients.registry.enforce_output_limit(info, limits)
     }
 
     /// How many more bytes of replies the client may have unsent before it is closed. A longer reply need not be
@@ -187,7 +190,7 @@ impl Connection {
     pub(in crate::net) fn end_over_output_limit(&mut self) {
         let info = &self.session.info;
         let waiting = self.replies.len() + self.out.overflow_bytes().unwrap_or_default();
-        self.thread.node.clients.end_unbuilt(info, waiting);
+        self.thread.node.clients.registry.end_unbuilt(info, waiting);
         self.session.closing = true;
     }
 }

@@ -135,7 +135,7 @@ async fn run_tcp(
     // On the heap, so that the tasks of plain clients stay as small as they are.
     let has_ended = Box::pin(Connection::run(stream, parking, reactor, leave, connection)).await;
     if let Some(error) = records.failure().filter(|_| has_ended) {
-        let (tally, id, addr) = (&reactor.thread.node.tls.tally, info.id, &info.addr);
+        let (tally, id, addr) = (&reactor.thread.node.process.tls.tally, info.id, &info.addr);
         tally.log(format_args!(
             "Closing TLS client: {error} (id={id} addr={addr})"
         ));
@@ -225,7 +225,7 @@ impl Connection {
     fn take_turn(&mut self, socket: &Socket) -> Option<Progress> {
         self.collect_mail();
         if !self.input.is_empty() {
-            self.thread.node.following.catch_up();
+            self.thread.node.replication.following.catch_up();
         }
         let unfinished = self.unfinished.take();
         let has_only_messages =

@@ -7,6 +7,7 @@
 
 use crate::net::workers::balance::WINDOW_NS;
 use parking_lot::Mutex;
+use procfs::{CurrentSI, KernelStats};
 use rustix::param::clock_ticks_per_second;
 use std::cell::Cell;
 
@@ -33,7 +34,9 @@ impl Reading {
         if let Some(last) = LAST.lock().filter(is_recent) {
             return Some(last);
         }
-        let ticks = idle_ticks(&std::fs::read_to_string("/proc/stat").ok()?)?;
+        // A core that waits for a disk is idle too. Sandboxes such as gVisor show only zeros.
+        let all = KernelStats::current().ok()?.total;
+        let ticks = Some(all.idle + all.iowait?).filter(|ticks| *ticks > 0)?;
         let tick_ns = 1_000_000_000 / clock_ticks_per_second();
         let reading = Reading {
             at_ns: now_ns,
@@ -42,14 +45,6 @@ impl Reading {
         };
         Some(*LAST.lock().insert(reading))
     }
-}
-
-/// The first line of `/proc/stat` has the sums of all cores. Its fourth number is the idle time, and its fifth the idle time while a thread
-/// waited for a disk. Sandboxes such as gVisor show only zeros.
-fn idle_ticks(stat: &str) -> Option<u64> {
-    let mut numbers = stat.lines().next()?.split_whitespace().skip(4);
-    let mut next = || numbers.next()?.parse::<u64>().ok();
-    Some(next()? + next()?).filter(|ticks| *ticks > 0)
 }
 
 /// Measures the idle time of the machine while one worker is saturated.
@@ -128,14 +123,5 @@ mod tests {
         assert!(!cores.note(reading(0, 0)));
         assert!(!cores.end_window(false, 3 * WINDOW_NS));
         assert!(!cores.note(reading(4, 12)) && !cores.note(reading(5, 12)));
-    }
-
-    #[test]
-    fn the_file_of_the_kernel_is_read() {
-        let stat = "cpu  9 1 8 700 20 0 3 0 0 0\ncpu0 4 0 5 350 10 0 1 0 0 0\nintr 7\n";
-        assert_eq!(idle_ticks(stat), Some(720));
-        for unusable in ["cpu  0 0 0 0 0 0 0 0 0 0\n", "cpu  9 1 8\n", ""] {
-            assert_eq!(idle_ticks(unusable), None);
-        }
     }
 }

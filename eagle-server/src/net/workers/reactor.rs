@@ -124,7 +124,7 @@ impl Reactor {
         let (node, group) = (&self.thread.node, self.group());
         // A replica reads the requests first, and then waits until its stream is applied. That wait comes before the pin of the epoch: in
         // a full pool, the stream needs freed blocks, which a pin would hold back.
-        let is_replica = node.following.is_replica();
+        let is_replica = node.replication.following.is_replica();
         let reads_ahead = are_several || is_replica;
         if reads_ahead {
             self.receive_ahead();
@@ -139,7 +139,7 @@ impl Reactor {
         }
         // When the first of the replies that wait was complete.
         let mut answered_at = None;
-        let wait_ns_max = match node.replicas.follow() {
+        let wait_ns_max = match node.replication.replicas.follow() {
             true => REPLY_WAIT_REPLICATED_NS_MAX,
             false => REPLY_WAIT_NS_MAX,
         };

@@ -52,7 +52,7 @@ impl Reactor {
     /// Reads the sockets of the next visits. A replica then waits for its stream. [`Reactor::prefetch_received`] must follow.
     pub(in crate::net) fn receive_ahead(&self) {
         let buffers = &mut *self.receiving.0.borrow_mut();
-        let following = &self.thread.node.following;
+        let following = &self.thread.node.replication.following;
         self.group().take_next(MESSAGES_MAX, &mut buffers.visits);
         if buffers.visits.len() > 1 || following.is_replica() {
             buffers.take_connections();

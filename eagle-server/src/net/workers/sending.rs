@@ -53,7 +53,7 @@ impl Reactor {
     /// Sends held replies once the changes they could reveal are on the disk (`appendfsync always`), and at the synchronous
     /// replicas (`cluster-lossless`). One sync or acknowledgement releases those of all connections of the group.
     pub(in crate::net) async fn send_held(self: Rc<Self>) {
-        let (group, durable) = (self.group(), &self.thread.node.append_log.durable);
+        let (group, durable) = (self.group(), &self.thread.node.files.append_log.durable);
         let gate = &self.thread.lossless;
         loop {
             if group.first_held().is_none() {

@@ -178,7 +178,7 @@ impl Worker {
             .stack_size(STACK_BYTES)
             .spawn(move || {
                 let runtime = runtime.take();
-                let mut ids = node.services().measured.worker_ids();
+                let mut ids = node.stats.measured.worker_ids();
                 let place = if is_first { 0 } else { ids.len() };
                 ids.insert(place, rustix::thread::gettid().as_raw_pid());
                 drop(ids);
@@ -222,7 +222,12 @@ impl Parked for Seat {
 }
 
 async fn give_back_when_asked(thread: Rc<Thread>) {
-    thread.node.surrender.obey(|| thread.give_back()).await;
+    thread
+        .node
+        .storage
+        .surrender
+        .obey(|| thread.give_back())
+        .await;
 }
 
 async fn serve(node: Arc<Node>, seat: Rc<Seat>, starting: Option<Starting>) {
@@ -240,8 +245,8 @@ async fn serve(node: Arc<Node>, seat: Rc<Seat>, starting: Option<Starting>) {
     spawn_local(reactor.timeouts.clone().run(node.clone()));
     spawn_local(give_back_when_asked(thread.clone()));
     drop(starting);
-    let mut debug_sleep = pin!(node.halt.obey());
-    let mut shutdown = pin!(node.shutdown.requested());
+    let mut debug_sleep = pin!(node.process.debug.sleep.obey());
+    let mut shutdown = pin!(node.process.shutdown.requested());
     let mut dismissal = pin!(member.is_dismissed.notified());
     loop {
         tokio::select! {

@@ -1,10 +1,12 @@
 //! A node without sockets, started as the server starts it, and a client to run commands on it.
 
 use crate::command::{self, Batch, Flow, append_log, run};
-use crate::node::{Node, Thread, unix_ms};
+use crate::node::process::Process;
+use crate::node::{Node, Thread};
 use crate::opening;
 use crate::session::{ClientInfo, Session};
 use eagle_acl::Acl;
+use eagle_base::clock::unix_ms;
 use eagle_base::config::topic::Fsync;
 use eagle_base::config::{Caller, Config, Live};
 use eagle_core::resp::{Protocol, Reply, ReplyLimits, Writer};
@@ -29,12 +31,11 @@ pub fn start(dir: &Path, pool: Option<&Path>, fsync: Fsync) -> Result<Arc<Node>,
     let opened = opening::open(&config, None)?;
     let node = Arc::new(Node::new(
         config,
-        None,
-        Acl::new(command::acl_catalogue()),
+        Process::new(None, Instant::now(), Arc::default(), command::SOURCES),
+        Arc::new(Acl::new(command::acl_catalogue())),
         Arc::new(opened.keyspace),
         None,
         (opened.report, opened.took),
-        Instant::now(),
     ));
     append_log::watch(&node);
     node.follow_ring();
@@ -43,7 +44,7 @@ pub fn start(dir: &Path, pool: Option<&Path>, fsync: Fsync) -> Result<Arc<Node>,
         None => Ok(()),
     };
     let started = started.and_then(|()| append_log::start(&node));
-    started.inspect_err(|_| node.append_log.stop())?;
+    started.inspect_err(|_| node.files.append_log.stop())?;
     Ok(node)
 }
 
@@ -74,9 +75,9 @@ pub struct Client {
 
 impl Client {
     pub fn new(node: &Arc<Node>) -> Client {
-        let (id, nobody) = (node.clients.next_id(), String::new);
+        let (id, nobody) = (node.clients.registry.next_id(), String::new);
         let info = ClientInfo::new(id, nobody(), nobody(), None, -1, unix_ms());
-        let mut session = Session::new(Arc::new(info), node.acl.default_user());
+        let mut session = Session::new(Arc::new(info), node.clients.acl.default_user());
         session.authenticated = true;
         Client {
             thread: Rc::new(Thread::new(node.clone())),

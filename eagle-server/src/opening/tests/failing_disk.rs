@@ -21,7 +21,7 @@ fn set_key(client: &mut Client, value: &[u8]) -> Result<(), String> {
 
 fn wait_for(node: &Arc<Node>, is_failing: bool) {
     wait(node, "the next try", || {
-        node.append_log.is_failing() == is_failing
+        node.files.append_log.is_failing() == is_failing
     });
     // Clients are refused only once the server checks for failures.
     crate::command::append_log::follow(node);
@@ -41,7 +41,7 @@ fn writes_are_refused_while_the_disk_fails() {
         let mut client = Client::new(&node);
         set_key(&mut client, b"1").unwrap();
         // Otherwise the fault could hit the first write, and the second would be refused.
-        assert!(node.append_log.flush());
+        assert!(node.files.append_log.flush());
         record.fail(Some(fault));
         set_key(&mut client, b"2").unwrap();
         wait_for(&node, true);
@@ -52,11 +52,11 @@ fn writes_are_refused_while_the_disk_fails() {
         record.fail(None);
         wait_for(&node, false);
         set_key(&mut client, b"4").unwrap();
-        node.append_log.stop();
+        node.files.append_log.stop();
         let again = start(dir.path(), None, Fsync::EverySecond).unwrap();
         let found = Client::new(&again).call(&[b"GET", b"key"]);
         assert_eq!(found, Reply::Bulk(b"4".to_vec()), "after {fault:?}");
-        again.append_log.stop();
+        again.files.append_log.stop();
     }
 }
 
@@ -68,11 +68,11 @@ fn a_rewrite_that_fails_leaves_the_files() {
     let node = start(dir.path(), None, Fsync::EverySecond).unwrap();
     let mut client = Client::new(&node);
     set_key(&mut client, b"1").unwrap();
-    assert!(node.append_log.flush());
+    assert!(node.files.append_log.flush());
     record.fail(Some(Fault::Syncs(Errno::IO)));
     crate::command::append_log::in_background(&node, &node.config.snapshot()).unwrap();
     wait(&node, "the rewrite", || {
-        !node.append_log.is_rewriting() && node.append_log.figures().past.has_failed
+        !node.files.append_log.is_rewriting() && node.files.append_log.figures().past.has_failed
     });
     record.fail(None);
     wait_for(&node, false);
@@ -84,7 +84,7 @@ fn a_rewrite_that_fails_leaves_the_files() {
     let again = start(dir.path(), None, Fsync::EverySecond).unwrap();
     let found = Client::new(&again).call(&[b"GET", b"key"]);
     assert_eq!(found, Reply::Bulk(b"1".to_vec()));
-    again.append_log.stop();
+    again.files.append_log.stop();
 }
 
 /// The rewrite that repairs a failed sync may fail too. The server retries it without being asked.
@@ -97,12 +97,12 @@ fn bases_are_tried_until_the_disk_works_again() {
     record.fail(Some(Fault::Syncs(Errno::IO)));
     set_key(&mut client, b"1").unwrap();
     wait(&node, "several tries", || {
-        node.append_log.figures().past.failures >= 4
+        node.files.append_log.figures().past.failures >= 4
     });
     record.fail(None);
     wait_for(&node, false);
     set_key(&mut client, b"2").unwrap();
-    node.append_log.stop();
+    node.files.append_log.stop();
 }
 
 /// A sync that fails while a base is written may have lost changes that are not in that base. Only the next base
@@ -118,7 +118,7 @@ fn a_rewrite_mends_only_what_failed_before_it() {
     }
     node.config
         .update(|config| config.debug.rdb_key_save_delay = 15_000);
-    let log = &node.append_log;
+    let log = &node.files.append_log;
     let config = node.config.snapshot();
     assert!(crate::command::append_log::in_background(&node, &config).unwrap());
     wait(&node, "the next increment", || {

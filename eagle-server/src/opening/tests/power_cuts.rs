@@ -121,7 +121,7 @@ impl Traffic<'_> {
 
     /// Waits for the disk, as replies do.
     fn confirm(&self, open: &mut Vec<(u64, u64)>) {
-        let log = &self.node.append_log;
+        let log = &self.node.files.append_log;
         while let Some((number, position)) = open.first().copied() {
             if log.figures().mode != Mode::On {
                 open.clear();
@@ -150,12 +150,14 @@ fn record(fsync: Fsync) -> Vec<Step> {
     let rewrite = || {
         let config = node.config.snapshot();
         assert!(append_log::in_background(&node, &config).unwrap());
-        wait(&node, "the rewrite", || !node.append_log.is_rewriting());
-        assert!(!node.append_log.figures().past.has_failed);
+        wait(&node, "the rewrite", || {
+            !node.files.append_log.is_rewriting()
+        });
+        assert!(!node.files.append_log.figures().past.has_failed);
     };
     let wait_until_on = || {
         wait(&node, "the first base", || {
-            node.append_log.figures().mode == Mode::On
+            node.files.append_log.figures().mode == Mode::On
         });
     };
     traffic.beside(|| ());
@@ -182,7 +184,7 @@ fn record(fsync: Fsync) -> Vec<Step> {
     traffic.beside(rewrite);
     traffic.beside(|| ());
     let steps = record.end();
-    node.append_log.stop();
+    node.files.append_log.stop();
     steps
 }
 
@@ -208,7 +210,7 @@ impl Starts {
         image.write(dir.path());
         let outcome = start(dir.path(), None, self.fsync).and_then(|node| {
             let last = last_of(&node);
-            node.append_log.stop();
+            node.files.append_log.stop();
             last
         });
         self.outcomes.insert(image, outcome.clone());

@@ -2,6 +2,7 @@
 
 use super::deadline;
 use bytes::{BufMut, Bytes};
+use eagle_cluster::Entrance;
 use eagle_cluster::bus::{FrameSplitter, decode, encode};
 use eagle_cluster::config_file::ClusterFile;
 use eagle_cluster::state::{ClusterState, Config, Effect, LinkId};
@@ -87,7 +88,10 @@ impl BusHost {
             if reached(self) {
                 return;
             }
-            let (nodes, info) = (self.state.nodes_text(false), self.state.info_text());
+            let (nodes, info) = (
+                self.state.nodes_text(Entrance::default()),
+                self.state.info_text(),
+            );
             eagledb_tests::check_deadline(end, format_args!("{what}\n{nodes}{info}"));
         }
     }
@@ -218,7 +222,7 @@ pub fn refuse(host: &mut BusHost, order: &str) -> Option<String> {
         b"replicate" => state.replicate(args[0], true, now_ms).err(),
         b"set-config-epoch" => state.set_config_epoch(args[0], now_ms).err(),
         b"count-failure-reports" => state.count_failure_reports(args[0], now_ms).err(),
-        b"replicas" => state.replicas_text(args[0], false).err(),
+        b"replicas" => state.replicas_text(args[0], Entrance::default()).err(),
         _ => panic!("no such order: {order}"),
     }
     .map(|error| error.to_string())

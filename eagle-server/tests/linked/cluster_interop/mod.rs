@@ -6,6 +6,7 @@ mod bus_host;
 mod redis;
 
 use bus_host::BusHost;
+use eagle_cluster::Entrance;
 use eagle_cluster::config_file::ClusterFile;
 use eagle_cluster::state::Effect;
 use eagledb_tests::skip;
@@ -55,7 +56,7 @@ fn a_node_joins_serves_and_judges_among_real_peers() {
             .all(|info| info.contains("cluster_state:ok") && info.contains("cluster_known_nodes:3"))
     });
     host.until("three masters have three epochs", |host| {
-        let mut epochs: Vec<String> = columns(&host.state.nodes_text(false))
+        let mut epochs: Vec<String> = columns(&host.state.nodes_text(Entrance::default()))
             .map(|line| line[6].clone())
             .collect();
         epochs.sort();
@@ -63,7 +64,7 @@ fn a_node_joins_serves_and_judges_among_real_peers() {
         epochs.len() == 3
     });
     host.until("all see the same", |host| {
-        let mine = summary(&host.state.nodes_text(false));
+        let mine = summary(&host.state.nodes_text(Entrance::default()));
         mine == summary(&a.run(&["cluster", "nodes"]))
             && mine == summary(&b.run(&["cluster", "nodes"]))
     });
@@ -110,20 +111,23 @@ fn a_node_joins_serves_and_judges_among_real_peers() {
             .contains("master_link_status:up")
             && host
                 .state
-                .nodes_text(false)
+                .nodes_text(Entrance::default())
                 .lines()
                 .any(|line| line.contains(&format!("slave {a_id}")))
     });
     a.kill();
     host.until("the dead master is failed by this node and B", |host| {
-        [host.state.nodes_text(false), b.run(&["cluster", "nodes"])]
-            .iter()
-            .all(|nodes| columns(nodes).any(|line| line[0] == a_id && line[2] == "master,fail"))
+        [
+            host.state.nodes_text(Entrance::default()),
+            b.run(&["cluster", "nodes"]),
+        ]
+        .iter()
+        .all(|nodes| columns(nodes).any(|line| line[0] == a_id && line[2] == "master,fail"))
     });
     host.until("the replica is elected", |host| {
         let spare_id = spare.run(&["cluster", "myid"]);
         host.state.info_text().contains("cluster_state:ok")
-            && columns(&host.state.nodes_text(false))
+            && columns(&host.state.nodes_text(Entrance::default()))
                 .any(|line| line[0] == spare_id && line[2] == "master" && line.len() > 8)
     });
     assert!(
@@ -168,7 +172,7 @@ fn reports_of_a_lone_node_read_like_those_of_a_real_one() {
     let peer_id = peer.run(&["cluster", "myid"]);
     let theirs = |args: &[&str]| anonymous(&peer.run(args), &peer_id, peer.port(), peer.bus_port());
     assert_eq!(
-        mine(&host.state.nodes_text(false)),
+        mine(&host.state.nodes_text(Entrance::default())),
         theirs(&["cluster", "nodes"])
     );
     assert_eq!(mine(&host.state.info_text()), theirs(&["cluster", "info"]));

@@ -9,8 +9,8 @@ use crate::waiting;
 use eagle_archive::cursor::{Command, Cursor, Until, read_together};
 use eagle_archive::log::Log;
 use eagle_archive::timeline::Plan;
-use eagle_rdb::module_value::AnyValue;
-use eagle_rdb::reader::AnyKey;
+use eagle_rdb::Value;
+use eagle_rdb::reader::Key;
 use eagle_rdb::writer::RdbWriter;
 use eagle_rdb::{Compression, Format, VERSION_VALKEY, crc64};
 use std::cell::Cell;
@@ -128,8 +128,8 @@ impl Touched {
         let format = Format::whole(VERSION_VALKEY);
         let mut writer = RdbWriter::begin_for(out, format, Compression::Off, false)?;
         let mut has_links = false;
-        let takes = |key: &AnyKey<'_>| {
-            if let AnyValue::Module(value) = &key.value {
+        let takes = |key: &Key<'_>| {
+            if let Value::Module(value) = &key.value {
                 has_links |= value.linked_keys().next().is_some();
             }
             if waiting::is_interrupted() {

@@ -15,8 +15,8 @@ use eagle_cluster::{Namespace, SLOT_COUNT, SlotSet};
 use eagle_core::resp::{Protocol, Reply, Writer};
 use eagle_core::store::key_slot;
 use eagle_persist::member_expiry;
-use eagle_rdb::module_value::AnyValue;
-use eagle_rdb::reader::{AnyKey, AnyRecord};
+use eagle_rdb::Value;
+use eagle_rdb::reader::{Key, Record};
 use eagle_rdb::writer::Use;
 use eagle_rdb::{Compression, Format, Lack, convert, dump, value};
 
@@ -138,8 +138,8 @@ impl<'a> Target<'a> {
     }
 
     /// The value of `key` as a payload of RESTORE, in a form that this server reads.
-    fn payload(&self, key: &AnyKey<'_>) -> Result<Vec<u8>, Failure> {
-        if let (Some(namespace), AnyValue::Module(value)) = (self.namespace, &key.value)
+    fn payload(&self, key: &Key<'_>) -> Result<Vec<u8>, Failure> {
+        if let (Some(namespace), Value::Module(value)) = (self.namespace, &key.value)
             && value.linked_keys().next().is_some()
         {
             return Ok(dump::seal(value.with_linked_prefix(namespace.prefix())));
@@ -216,7 +216,7 @@ impl<'a> Target<'a> {
     }
 
     /// Lets the server check that it would accept `key`, without storing it.
-    fn rehearse(&mut self, key: &AnyKey<'_>) -> Result<(), Failure> {
+    fn rehearse(&mut self, key: &Key<'_>) -> Result<(), Failure> {
         let mut empty = Vec::new();
         value::write_string(&mut empty, b"", Compression::Off);
         self.add(
@@ -225,8 +225,8 @@ impl<'a> Target<'a> {
             REHEARSED,
         )?;
         let form = match &key.value {
-            AnyValue::Redis(_) | AnyValue::Produced(..) => (key.kind, None),
-            AnyValue::Module(value) => (key.kind, Some(value.of.codec.name)),
+            Value::Module(value) => (key.kind, Some(value.of.codec.name)),
+            _ => (key.kind, None),
         };
         if self.sampled.contains(&form) {
             return Ok(());
@@ -318,7 +318,7 @@ impl<'t, 'a> Feed<'t, 'a> {
                 pattern: stored.pattern.as_deref(),
             };
             file.read(|mut record| {
-                if let (AnyRecord::Key(key), Some(then_ms)) = (&mut record, stored.revived_from_ms)
+                if let (Record::Key(key), Some(then_ms)) = (&mut record, stored.revived_from_ms)
                     && let Some(at_ms) = &mut key.expires_at_ms
                     && (then_ms..=self.now_ms).contains(at_ms)
                 {
@@ -338,9 +338,9 @@ impl<'t, 'a> Feed<'t, 'a> {
         Ok(())
     }
 
-    fn take(&mut self, record: AnyRecord<'_>, wanted: Wanted<'_>) -> Result<(), Failure> {
+    fn take(&mut self, record: Record<'_>, wanted: Wanted<'_>) -> Result<(), Failure> {
         match record {
-            AnyRecord::Key(key) => {
+            Record::Key(key) => {
                 self.last_key = None;
                 if !wanted.has(&key.key) {
                     return Ok(());
@@ -353,12 +353,12 @@ impl<'t, 'a> Feed<'t, 'a> {
                 self.sent += 1;
                 self.last_key = Some((key.db, key.key.into_owned()));
             }
-            AnyRecord::Empty { .. } => self.last_key = None,
+            Record::Empty { .. } => self.last_key = None,
             // KeyDB stores the expiry times of fields in records after their hash.
-            AnyRecord::Note(name, field) if *name == *member_expiry::MEMBER => {
+            Record::Note(name, field) if *name == *member_expiry::MEMBER => {
                 self.field = field.into_owned()
             }
-            AnyRecord::Note(name, at_ms) if *name == *member_expiry::TIME => {
+            Record::Note(name, at_ms) if *name == *member_expiry::TIME => {
                 if let Some((db, key)) = &self.last_key {
                     let target = &mut self.targets[self.owners[usize::from(key_slot(key))]];
                     match self.mode {
@@ -377,12 +377,12 @@ impl<'t, 'a> Feed<'t, 'a> {
                     }
                 }
             }
-            AnyRecord::Note(..) | AnyRecord::Function(_) => {}
+            Record::Note(..) | Record::Function(_) => {}
         }
         Ok(())
     }
 
-    fn restore(&mut self, key: &AnyKey<'_>) -> Result<(), Failure> {
+    fn restore(&mut self, key: &Key<'_>) -> Result<(), Failure> {
         let name = &key.key[..];
         let target = &mut self.targets[self.owners[usize::from(key_slot(name))]];
         if self.mode == Mode::Rehearse {

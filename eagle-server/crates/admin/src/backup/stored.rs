@@ -11,7 +11,7 @@ use crate::waiting;
 use eagle_cluster::SlotSet;
 use eagle_core::text::human_bytes::human_bytes;
 use eagle_core::text::plain::plain;
-use eagle_rdb::reader::{AnyKey, AnyRecord, Reader};
+use eagle_rdb::reader::{Key, Reader, Record};
 use std::collections::HashSet;
 use std::io::{self, Read};
 use std::path::Path;
@@ -311,7 +311,7 @@ impl StoredFile {
         let slots = &self.slots;
         let wanted = Wanted { slots, pattern };
         self.read(|record| {
-            if let AnyRecord::Key(key) = record
+            if let Record::Key(key) = record
                 && wanted.has(&key.key)
             {
                 visit((key.db, key.key.into_owned()));
@@ -320,7 +320,7 @@ impl StoredFile {
         })
     }
 
-    fn is_superseded(&self, key: &AnyKey<'_>) -> bool {
+    fn is_superseded(&self, key: &Key<'_>) -> bool {
         self.touched.as_ref().is_some_and(|it| it.has(&key.key))
             || !self.superseded.is_empty() && self.superseded.contains(&(key.db, key.key.to_vec()))
     }
@@ -328,18 +328,18 @@ impl StoredFile {
     /// Visits all records but superseded keys. That includes the keys of other slots.
     pub fn read<E: From<Failure>>(
         &self,
-        mut visit: impl FnMut(AnyRecord<'_>) -> Result<(), E>,
+        mut visit: impl FnMut(Record<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
         let unreadable = |error| Failure::from(format!("{}: {error}", self.origin));
         let (input, _) = self.origin.open().map_err(Failure::from)?;
         let mut reader =
             Reader::begin_of(eagle_rdb::Versions::Any, input, self.contents.bytes, true)
                 .map_err(unreadable)?;
-        let mut visit = |record: AnyRecord<'_>| match record {
-            AnyRecord::Key(key) if self.is_superseded(&key) => Ok(()),
+        let mut visit = |record: Record<'_>| match record {
+            Record::Key(key) if self.is_superseded(&key) => Ok(()),
             record => visit(record),
         };
-        while let Some(visited) = reader.next_any(&mut visit).map_err(unreadable)? {
+        while let Some(visited) = reader.next(&mut visit).map_err(unreadable)? {
             visited?;
         }
         Ok(())

@@ -9,7 +9,7 @@ use super::terms::{Method, Terms};
 use crate::peer::{Request, field_of, items_of, number_of, request, strings_of, text_of};
 use eagle_core::bits::hyperloglog::HyperLogLog;
 use eagle_core::resp::Reply;
-use eagle_rdb::module_value::AnyValue;
+use eagle_rdb::Value;
 use eagle_rdb::{Versions, dump};
 
 /// One request reads at most `PAGE_ELEMENTS` elements of a collection, or `PAGE_BYTES` bytes of a string. `PAGE_BYTES` is large enough to
@@ -370,7 +370,7 @@ impl Content {
     /// Adds a DUMP payload to the digest. For the value of a module, it hashes the decoded fields rather than the raw bytes, because one
     /// server may compress the fields while the other does not.
     fn take_payload(&mut self, payload: &[u8], has_numbers: bool) {
-        let Ok(AnyValue::Module(value)) = dump::read_any_unchecked(payload) else {
+        let Ok(Value::Module(value)) = dump::read_unchecked(payload) else {
             let value = dump::open_of(Versions::Any, payload).unwrap_or(payload);
             return self.value.add(&[value]);
         };

@@ -15,7 +15,7 @@ use crate::outcome::{Failure, counted, fail};
 use crate::peer::Peer;
 use eagle_core::store::key_slot;
 use eagle_rdb::dump;
-use eagle_rdb::reader::{AnyKey, AnyRecord};
+use eagle_rdb::reader::{Key, Record};
 
 impl Follower<'_> {
     /// Rebuilds the data of an instant on this machine.
@@ -113,7 +113,7 @@ impl Follower<'_> {
         }
         for file in &stored.files {
             file.read(|record| match record {
-                AnyRecord::Key(key) => self.restore(&key, file),
+                Record::Key(key) => self.restore(&key, file),
                 _ => Ok(()),
             })?;
         }
@@ -138,7 +138,7 @@ impl Follower<'_> {
     }
 
     /// Keys that have expired are restored too: the stream deletes them, or prolongs their life.
-    fn restore(&mut self, key: &AnyKey<'_>, file: &StoredFile) -> Result<(), Refusal> {
+    fn restore(&mut self, key: &Key<'_>, file: &StoredFile) -> Result<(), Refusal> {
         let slot = key_slot(&key.key);
         if !file.slots.contains(slot) || key.key.starts_with(POSITION_PREFIX.as_bytes()) {
             return Ok(());

@@ -3,6 +3,7 @@
 //! As in Redis, the lines with counts and lengths may end in LF alone, and the two bytes after an argument need not be
 //! CR LF. The scanner remembers such a deviation: if the next line is invalid, the deviation explains why.
 
+use encoding_rs::{Encoding, UTF_8};
 use std::fmt;
 use std::ops::Range;
 
@@ -33,11 +34,11 @@ pub enum Flaw {
 impl Flaw {
     /// What is wrong with a text that does not begin with a request. `is_first`: it is the start of the file.
     pub fn of_start(text: &[u8], is_first: bool) -> Flaw {
-        match text {
-            [0xef, 0xbb, 0xbf, ..] if is_first => Flaw::ByteOrderMark,
-            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] if is_first => Flaw::Utf16,
-            [b'a'..=b'z' | b'A'..=b'Z', ..] => Flaw::PlainText,
-            _ => Flaw::Start {
+        match Encoding::for_bom(text).filter(|_| is_first) {
+            Some((encoding, _)) if encoding == UTF_8 => Flaw::ByteOrderMark,
+            Some(_) => Flaw::Utf16,
+            None if text.first().is_some_and(u8::is_ascii_alphabetic) => Flaw::PlainText,
+            None => Flaw::Start {
                 expected: b'*',
                 found: text.first().copied().unwrap_or_default(),
             },

@@ -12,8 +12,9 @@ use std::hash::Hasher;
 use std::ops::Range;
 
 use crate::draft::{Draft, words};
-use crate::hash::{M_64, murmur_32, murmur_64};
+use crate::hash::murmur_32;
 use crate::{BYTES_MAX, Bytes, Kind, Server};
+use eagle_core::bits::murmur::{self, murmur_64};
 
 const ITEMS_AT: u64 = 0;
 const COUNT_AT: u64 = 8;
@@ -285,7 +286,7 @@ impl Chain {
         let (first, second) = match self.valkey {
             Some(Valkey { seed, .. }) => (sip(seed[0], seed[1]), sip(seed[2], seed[3])),
             None if self.options & WIDE_HASHES != 0 => {
-                let first = murmur_64(item, M_64);
+                let first = murmur_64(item, murmur::FACTOR);
                 (first, murmur_64(item, first))
             }
             None => {

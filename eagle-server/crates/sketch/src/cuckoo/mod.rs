@@ -4,8 +4,8 @@ pub mod commands;
 pub(crate) mod files;
 
 use crate::draft::{Draft, words};
-use crate::hash::murmur_64;
 use crate::{BYTES_MAX, Bytes};
+use eagle_core::bits::murmur::murmur_64;
 
 pub(crate) const HEADER_BYTES: u64 = 32;
 

@@ -89,9 +89,8 @@ fn decrypt_traditional(bytes: &[u8], header: &str, pass: &[u8]) -> Result<Der, S
         "DES-EDE3-CBC" => Cipher::des_ede3_cbc(),
         other => return Err(format!("the key is encrypted by {other}; {OTHER_CIPHER}")),
     };
-    let byte = |at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
-    let iv: Option<Vec<u8>> = (0..hex.len()).step_by(2).map(byte).collect();
-    let iv = iv
+    let iv = hex::decode(hex)
+        .ok()
         .filter(|iv| Some(iv.len()) == cipher.iv_len())
         .ok_or(DAMAGED)?;
     let derived = bytes_to_key(

@@ -41,7 +41,7 @@ pub(super) const USERS: Command = admin(
 );
 
 fn users(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    let users = cx.node.acl.all();
+    let users = cx.node.clients.acl.all();
     cx.out.array(users.len());
     users.iter().for_each(|user| cx.out.bulk(user.name()));
     Ok(Flow::Done)
@@ -57,7 +57,10 @@ pub(super) const LIST: Command = admin(
 );
 
 fn list(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    let (roles, lines) = (cx.node.acl.role_lines(), cx.node.acl.lines());
+    let (roles, lines) = (
+        cx.node.clients.acl.role_lines(),
+        cx.node.clients.acl.lines(),
+    );
     cx.out.array(roles.len() + lines.len());
     for line in roles {
         cx.out.bulk_parts(&[b"role ", &line]);
@@ -87,7 +90,7 @@ pub(super) const GETUSER: Command = admin(
 
 fn getuser(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     hide_user_names(cx, &args);
-    let Some(identity) = cx.node.acl.find(args.word()?) else {
+    let Some(identity) = cx.node.clients.acl.find(args.word()?) else {
         return cx.reply_null();
     };
     let user = identity.user();
@@ -219,10 +222,7 @@ fn genpass(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let digits = (bits as usize).div_ceil(4);
     let mut bytes = [0u8; BITS_MAX as usize / 8];
     rand::fill(&mut bytes[..]);
-    let text: String = bytes[..digits.div_ceil(2)]
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
+    let text = hex::encode(&bytes[..digits.div_ceil(2)]);
     cx.reply_bulk(&text.as_bytes()[..digits])
 }
 
@@ -242,7 +242,7 @@ pub(super) const LOG: Command = admin(
 
 fn log(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     const COUNT_DEFAULT: usize = 10;
-    let log = &cx.node.acl.log;
+    let log = &cx.node.clients.acl.log;
     let count = match args.rest() {
         [] => COUNT_DEFAULT,
         [word] if word.eq_ignore_ascii_case(b"reset") => {
@@ -305,7 +305,7 @@ pub(super) const DRYRUN: Command = admin(
 
 fn dryrun(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let name = args.word()?;
-    let Some(identity) = cx.node.acl.find(name) else {
+    let Some(identity) = cx.node.clients.acl.find(name) else {
         return Err(CommandError::quoting(&[
             b"ERR User '",
             name,

@@ -13,7 +13,8 @@ use crate::node::Node;
 use bytes::Bytes;
 use eagle_acl::{Identity, User, reload};
 use eagle_base::config::topic::PubsubDefault;
-use eagle_cluster::sharing::{self, Key, Kind};
+use eagle_cluster::Cluster;
+use eagle_cluster::sharing::{Key, Kind};
 use std::sync::Arc;
 
 /// ACL SETUSER username [rule ...] -- changes a user, or creates one.
@@ -58,8 +59,11 @@ fn setuser(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             kills_itself = end_subscribers(node, own, identity, new);
         }
     };
-    let outcome = node.acl.set(name, args.rest(), all_channels, changed);
-    node.blocked.rights_changed.notify_waiters();
+    let outcome = node
+        .clients
+        .acl
+        .set(name, args.rest(), all_channels, changed);
+    node.clients.blocked.rights_changed.notify_waiters();
     cx.session.closing |= kills_itself;
     outcome.map_err(|error| CommandError::quoting(&[b"ERR ", &error]))?;
     record_unshared(node, &[name])?;
@@ -78,7 +82,7 @@ pub(super) fn set_shared_user(
     rules: &[&[u8]],
 ) -> Outcome {
     let refused = |error: Vec<u8>| CommandError::quoting(&[b"ERR ", &error]);
-    let (acl, own) = (&cx.node.acl, Some(cx.session.info.id));
+    let (acl, own) = (&cx.node.clients.acl, Some(cx.session.info.id));
     // A change of another node may have arrived a moment ago.
     cx.session.closing |= apply_values(cx.node, &mut recorder.state, own);
     let rules = acl.preview(name, rules, new_users_hear_all(cx));
@@ -107,15 +111,15 @@ fn has_spaces(name: &[u8]) -> bool {
 /// the client `own` is one of them.
 pub(super) fn end_subscribers(node: &Node, own: u64, identity: &Arc<Identity>, new: &User) -> bool {
     let mut kills_itself = false;
-    for client in node.clients.of_user(identity) {
+    for client in node.clients.registry.of_user(identity) {
         if !is_hearing_too_much(&client, new) {
             continue;
         }
         if client.id == own {
             kills_itself = true;
         } else {
-            node.clients.end(&client);
-            node.broker.leave(&client);
+            node.clients.registry.end(&client);
+            node.clients.broker.leave(&client);
         }
     }
     kills_itself
@@ -148,7 +152,7 @@ fn deluser(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         let names = args.rest().iter().filter(|name| !has_spaces(name));
         recorder.record(names.map(|name| (key_of(name), None)).collect())?;
     }
-    let gone = cx.node.acl.delete(args.rest());
+    let gone = cx.node.clients.acl.delete(args.rest());
     end_connections(cx, &gone);
     if recorder.is_none() {
         record_unshared(cx.node, args.rest())?;
@@ -158,14 +162,14 @@ fn deluser(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 
 /// Disconnects the clients of deleted users. The client that runs this command gets its reply first.
 fn end_connections(cx: &mut Context<'_>, gone: &[Arc<Identity>]) {
-    let clients = &cx.node.clients;
+    let clients = &cx.node.clients.registry;
     for client in gone.iter().flat_map(|user| clients.of_user(user)) {
         if client.id == cx.session.info.id {
-            cx.session.log_out(cx.node.acl.default_user());
+            cx.session.log_out(cx.node.clients.acl.default_user());
             cx.session.closing = true;
         } else {
-            cx.node.clients.end(&client);
-            cx.node.broker.leave(&client);
+            cx.node.clients.registry.end(&client);
+            cx.node.clients.broker.leave(&client);
         }
     }
 }
@@ -211,14 +215,20 @@ fn load(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
             kills_itself |= end_subscribers(node, own, identity, new);
         }
     };
-    let mut shared = node.cluster.as_deref().map(sharing::lock);
+    let mut shared = node.cluster.as_deref().map(Cluster::lock_shared);
     let kept = roles_beside_file(node, shared.as_deref());
     let is_kept = |role: &[u8]| kept.contains(role);
-    let outcome = reload(&node.acl, file, new_users_hear_all(cx), is_kept, changed);
+    let outcome = reload(
+        &node.clients.acl,
+        file,
+        new_users_hear_all(cx),
+        is_kept,
+        changed,
+    );
     if outcome.is_ok() {
         kills_itself |= apply_loaded_users(node, shared.as_deref_mut(), file, own);
     }
-    node.blocked.rights_changed.notify_waiters();
+    node.clients.blocked.rights_changed.notify_waiters();
     cx.session.closing |= kills_itself;
     match outcome {
         Ok(gone) => {

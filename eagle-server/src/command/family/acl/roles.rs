@@ -41,8 +41,8 @@ fn setrole(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             kills_itself |= end_subscribers(node, own, identity, new);
         }
     };
-    let outcome = (node.acl).set_role(name, args.rest(), new_users_hear_all(cx), changed);
-    node.blocked.rights_changed.notify_waiters();
+    let outcome = (node.clients.acl).set_role(name, args.rest(), new_users_hear_all(cx), changed);
+    node.clients.blocked.rights_changed.notify_waiters();
     cx.session.closing |= kills_itself;
     outcome.map_err(|error| CommandError::quoting(&[b"ERR ", &error]))?;
     record_unshared(node, &[[ROLE, name].concat()])?;
@@ -66,7 +66,7 @@ fn delrole(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         let tail = b"' is assigned to one or more users. Remove it from them first.";
         CommandError::quoting(&[b"ERR Role '", &name, tail])
     };
-    let (acl, names) = (&cx.node.acl, args.rest());
+    let (acl, names) = (&cx.node.clients.acl, args.rest());
     let mut recorder = Recorder::of(cx)?;
     if let Some(recorder) = &mut recorder {
         // Another node may have given the role to a user a moment ago.
@@ -113,10 +113,10 @@ pub(super) const GETROLE: Command = admin(
 
 fn getrole(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let name = args.word()?;
-    let Some(role) = cx.node.acl.role(name) else {
+    let Some(role) = cx.node.clients.acl.role(name) else {
         return cx.reply_null();
     };
-    let mut holders = cx.node.acl.all();
+    let mut holders = cx.node.clients.acl.all();
     holders.retain(|it| roles_of(&it.user()).iter().any(|held| **held == *name));
     let dialect = cx.config.dialect();
     cx.out.map(permission_fields(&role, dialect) + 1);
@@ -136,7 +136,7 @@ pub(super) const ROLES: Command = admin(
 );
 
 fn roles(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    let names = cx.node.acl.role_names();
+    let names = cx.node.clients.acl.role_names();
     cx.out.array(names.len());
     names.iter().for_each(|name| cx.out.bulk(name));
     Ok(Flow::Done)

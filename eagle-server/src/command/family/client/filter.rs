@@ -122,7 +122,7 @@ impl Condition {
             "LADDR" => like.laddr = Some(one_line(value)),
             "USER" => {
                 let unknown = || CommandError::quoting(&[b"ERR No such user '", value, b"'"]);
-                like.user = Some(cx.node.acl.find(value).ok_or_else(unknown)?);
+                like.user = Some(cx.node.clients.acl.find(value).ok_or_else(unknown)?);
             }
             "SKIPME" if value.eq_ignore_ascii_case(b"yes") => {
                 like.except = Some(cx.session.info.id)
@@ -194,7 +194,7 @@ impl Filter {
             let mut conditions = conditions.iter();
             conditions.all(|(is_negated, condition)| condition.holds_for(client) != *is_negated)
         };
-        let clients = &cx.node.clients;
+        let clients = &cx.node.clients.registry;
         let ids = conditions.iter().find_map(|condition| match condition {
             (false, Condition::Ids(ids)) => Some(ids),
             _ => None,

@@ -45,6 +45,7 @@ fn pause(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let now_ms = steady_ms();
     if timeout_ms < i64::MAX as u64 - now_ms {
         cx.node
+            .clients
             .pause
             .start(PausedBy::Client, now_ms + timeout_ms, mode, now_ms);
     } else if cx.config.dialect().refuses_endless_pause {
@@ -60,7 +61,7 @@ pub(super) const UNPAUSE: Command = {
 };
 
 fn unpause(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    cx.node.pause.end(PausedBy::Client);
+    cx.node.clients.pause.end(PausedBy::Client);
     cx.reply_ok()
 }
 
@@ -95,11 +96,11 @@ fn unblock(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let id = integer::parse_i64(id).ok_or(errors::NOT_INTEGER)?;
     let waiter = u64::try_from(id)
         .ok()
-        .and_then(|id| cx.node.blocked.of_client(id));
+        .and_then(|id| cx.node.clients.blocked.of_client(id));
     let waiting = || {
         u64::try_from(id)
             .ok()
-            .and_then(|id| cx.node.clients.find(id))
+            .and_then(|id| cx.node.clients.registry.find(id))
     };
     let unblocked = match waiter {
         None => waiting().is_some_and(|client| {

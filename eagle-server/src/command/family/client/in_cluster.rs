@@ -66,10 +66,10 @@ fn welcome_node(cx: &Context<'_>) {
     client.set_node();
     let may_kill = matches!(table().lookup(KILL), Lookup::Found(entry) if check_user(&cx.session.user, entry, KILL).is_ok());
     if cx.is_clustered() && may_kill {
-        let uncounted = cx.node.clients.uncounted() + 1;
+        let uncounted = cx.node.clients.registry.uncounted() + 1;
         // This node opens about as many connections as it accepts.
         if uncounted <= UNCOUNTED_MAX && allow_more_descriptors(&cx.config, 2 * uncounted as u64) {
-            cx.node.clients.stop_counting(client.id);
+            cx.node.clients.registry.stop_counting(client.id);
         }
     }
 }
@@ -137,7 +137,7 @@ fn namespace(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         true => cx.session.user.clone(),
         false => {
             let name = args.word()?;
-            let user = cx.node.acl.find(name);
+            let user = cx.node.clients.acl.find(name);
             user.ok_or_else(|| {
                 CommandError::quoting(&[b"ERR this node knows no user '", name, b"'"])
             })?

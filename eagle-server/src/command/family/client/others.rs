@@ -74,7 +74,7 @@ fn list(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 
 /// The clients that the arguments of CLIENT LIST select. Some may have disconnected unnoticed.
 fn listed(cx: &Context<'_>, mut args: Args<'_>) -> Result<Vec<Arc<ClientInfo>>, CommandError> {
-    let clients = &cx.node.clients;
+    let clients = &cx.node.clients.registry;
     let Some((_, before_last)) = args.rest().split_last() else {
         return Ok(clients.all());
     };
@@ -149,9 +149,9 @@ fn end_all(cx: &mut Context<'_>, matching: Vec<Arc<ClientInfo>>) -> usize {
             cx.session.closing = true;
             killed += 1;
         } else {
-            killed += usize::from(node.clients.end(&client));
+            killed += usize::from(node.clients.registry.end(&client));
             // Its own thread may take its time to notice, and PUBLISH would count it until then.
-            node.broker.leave(&client);
+            node.clients.broker.leave(&client);
         }
     }
     killed

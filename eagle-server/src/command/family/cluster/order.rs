@@ -7,6 +7,7 @@ use crate::command::request::errors::{self, CommandError, subcommand_syntax};
 use crate::command::request::spec::{Command, Docs, Flags, Handler, Scope};
 use crate::command::service::replication::follow;
 use crate::command::service::{foreign_keys, moves};
+use crate::session::Origin;
 use eagle_cluster::state::{AdminError, ClusterState, Takeover};
 use eagle_core::store::{DATABASES_MAX, View};
 use std::time::Duration;
@@ -338,7 +339,7 @@ fn reset(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let _ = cluster
         .leftovers()
         .empty_all(&cluster.topology(), &mut cx.view, cx.stream);
-    if cx.node.following.is_recast() {
+    if cx.node.replication.following.is_recast() {
         // The data of a former replica is deleted once no slots are locked.
         cx.out.truncate(mark);
         return reply_recast(cx);
@@ -380,7 +381,7 @@ fn reply_recast(cx: &mut Context<'_>) -> Outcome {
     }
     let node = cx.thread.node.clone();
     Ok(Flow::Later(Box::pin(async move {
-        while node.following.is_recast() {
+        while node.replication.following.is_recast() {
             follow::follow_cluster(&node);
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
@@ -429,7 +430,11 @@ fn replace_primary(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
     let chosen = args.word()?;
     // In a file, the request is about a shutdown of the past.
-    if let Some(cluster) = cx.node.cluster.as_ref().filter(|_| !cx.session.is_file)
+    if let Some(cluster) = cx
+        .node
+        .cluster
+        .as_ref()
+        .filter(|_| cx.session.origin != Origin::File)
         && cluster.look(|state| state.my_id()).as_bytes() == chosen
     {
         tracing::info!("The primary shuts down, and has chosen this replica to replace it.");

@@ -10,7 +10,7 @@ use crate::command::run::redirect::entrance;
 use crate::command::service::foreign_keys;
 use crate::command::service::foreign_nodes;
 use crate::command::service::shards::slots_text;
-use crate::node::services::SlotsAudience;
+use crate::node::peers::SlotsAudience;
 use bytes::Bytes;
 use eagle_cluster::Cluster;
 use eagle_cluster::state::{Direction, NodeEndpoint, ShardNode};
@@ -54,7 +54,7 @@ fn info(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         }
         text
     });
-    let text = text + &eagle_cluster::bus::secret::info_text(cluster(cx)?);
+    let text = text + &cluster(cx)?.secret_info_text();
     let text = text + foreign_nodes::info_text(cx.node);
     let text = text + &foreign_keys::info_text(cx.node, &cluster(cx)?.topology());
     cx.out.verbatim(b"txt", text);
@@ -153,7 +153,7 @@ fn slots(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
         protocol: cx.out.protocol(),
         shows_zones: cx.config.dialect().shows_zones,
     };
-    let (cluster, kept) = (shown_cluster(cx)?, &cx.node.services().slots_replies);
+    let (cluster, kept) = (shown_cluster(cx)?, &cx.node.peers.slots_replies);
     let known = {
         let kept = kept.lock();
         let known = kept.replies.iter().find(|(of, _)| *of == audience);
@@ -239,7 +239,7 @@ fn shards(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     let client = entrance(&cx.session.info);
     let shows_zones = cx.config.dialect().shows_zones;
     let (shards, zones) = shown_cluster(cx)?.look(|state| {
-        let shards = state.shards_for(client);
+        let shards = state.shards(client);
         let nodes = shards
             .iter()
             .flat_map(|shard| &shard.nodes)

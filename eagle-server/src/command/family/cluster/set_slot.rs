@@ -11,7 +11,7 @@ use crate::command::request::spec::{Command, Scope};
 use crate::command::service::moves;
 use crate::command::service::replication::primary::ask_for_acks;
 use crate::repl::{Phase, Replica};
-use crate::session::ToldReplicas;
+use crate::session::{Origin, ToldReplicas};
 use eagle_base::clock::steady_ms;
 use eagle_base::propagation::request;
 use eagle_core::store::{DATABASES_MAX, View};
@@ -47,7 +47,12 @@ fn setslot(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     };
     if !cx.origin().is_client() {
         // What a file has is older than `nodes.conf`.
-        if let Some(cluster) = cx.node.cluster.as_ref().filter(|_| !cx.session.is_file) {
+        if let Some(cluster) = cx
+            .node
+            .cluster
+            .as_ref()
+            .filter(|_| cx.session.origin != Origin::File)
+        {
             cluster.act(|state, now_ms| state.follow_set_slot(slot, action, now_ms));
         }
         return cx.reply_ok();
@@ -107,7 +112,7 @@ fn in_stream(slot: &[u8], action: &[&[u8]]) -> Vec<u8> {
 
 /// The replicas that know the command.
 fn count_replicas(cx: &Context<'_>, counts: impl Fn(&Replica) -> bool) -> usize {
-    let replicas = cx.node.replicas.all();
+    let replicas = cx.node.replication.replicas.all();
     let online = replicas
         .iter()
         .filter(|replica| replica.phase() == Phase::Online);

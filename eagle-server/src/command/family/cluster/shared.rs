@@ -13,7 +13,7 @@ use bytes::Bytes;
 use eagle_base::config::topic::sharing::why_per_node;
 use eagle_base::config::{Caller, directive};
 use eagle_cluster::NodeFlags;
-use eagle_cluster::sharing::{self, Key, Kind};
+use eagle_cluster::sharing::{Key, Kind};
 
 pub(super) const SHARED: Command = Command::new(
     "shared",
@@ -120,7 +120,7 @@ fn unset(cx: &mut Context<'_>, names: &[&[u8]]) -> Outcome {
 }
 
 fn list(cx: &mut Context<'_>) -> Outcome {
-    let catalogue = sharing::lock(cluster(cx)?).catalogue().clone();
+    let catalogue = cluster(cx)?.lock_shared().catalogue().clone();
     let out = &mut *cx.out;
     out.array(catalogue.iter().count());
     for ((kind, name), entry) in catalogue.iter() {
@@ -149,7 +149,7 @@ fn status(cx: &mut Context<'_>) -> Outcome {
     if !shares {
         return Err(error("cluster-sharing is off on this node"));
     }
-    let (topology, state) = (cluster.topology(), sharing::lock(cluster));
+    let (topology, state) = (cluster.topology(), cluster.lock_shared());
     let out = &mut *cx.out;
     out.array(topology.nodes().count());
     for (index, node) in topology.nodes() {

@@ -74,7 +74,7 @@ impl Row {
         Row {
             slot,
             keys: cx.node.keyspace.slot_keys_in_all(slot),
-            usage: cx.node.slot_stats.of(slot),
+            usage: cx.node.stats.slot_stats.of(slot),
         }
     }
 }

@@ -52,7 +52,7 @@ fn syncslots(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         "FAILOVER-GRANTED",
     ];
     let word = String::from_utf8_lossy(args.word()?).to_ascii_uppercase();
-    if cx.session.is_file {
+    if cx.session.origin == Origin::File {
         // What became of its moves is in nodes.conf.
         return cx.reply_ok();
     }
@@ -175,7 +175,7 @@ fn establish(cx: &mut Context<'_>, offer: &Offer) -> Outcome {
         return Err(error(why));
     }
     let session = &mut *cx.session;
-    session.set_origin(Origin::Import);
+    session.origin = Origin::Import;
     session.routing = Some(Routing::Redirect);
     session.info.brings_slots.store(true, Relaxed);
     (session.lives_in, session.import) = (None, Some(Box::new(inbound)));
@@ -207,7 +207,10 @@ fn earlier(
         // The source has left the old connection, though this node may not have noticed.
         job.break_off("The source has begun again");
         let status = job.status().clone();
-        if let Some(client) = status.client.and_then(|id| cx.node.clients.find(id)) {
+        if let Some(client) = status
+            .client
+            .and_then(|id| cx.node.clients.registry.find(id))
+        {
             client.kill();
         }
         match status.phase {

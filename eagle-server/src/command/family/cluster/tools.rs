@@ -37,7 +37,7 @@ pub(super) const LEASE: Command = Command::new(
 
 fn lease(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let topology = cluster(cx)?.topology();
-    let clients = &cx.node.clients;
+    let clients = &cx.node.clients.registry;
     let (lease, is_connected) = (&clients.lease, |id| clients.find(id).is_some());
     if args.accept("ACQUIRE") {
         let (duration, holder) = (duration(args.integer()?)?, holder(args.word()?)?);
@@ -115,7 +115,7 @@ pub(super) const HOTKEYS: Command = Command::new(
 
 fn hot_keys(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     cluster(cx)?;
-    let sampler = &cx.node.monitors.key_samples;
+    let sampler = &cx.node.clients.monitors.key_samples;
     sampler.want(steady_ms() + SAMPLING_MS);
     let (hot, _) = sampler.ranking();
     cx.out.map(2);

@@ -77,7 +77,7 @@ fn drop_packets(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
     // A number that matches no message type drops nothing.
     let kind = u16::try_from(number).ok().and_then(MessageKind::from_wire);
     change(cx, |state| {
-        state.ignore_messages(kind);
+        state.faults().ignored = kind;
         state.faults().ignores_all = number == ALL;
     })
 }

@@ -345,7 +345,7 @@ fn set_switch(cx: &mut Context<'_>, switch: &AtomicBool, on: bool) -> Outcome {
 
 fn set_active_expire(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
     let node = cx.node;
-    set_switch(cx, &node.active_expire, is_on(words[1]))
+    set_switch(cx, &node.process.debug.active_expire, is_on(words[1]))
 }
 
 fn set_disable_deny_scripts(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
@@ -355,7 +355,7 @@ fn set_disable_deny_scripts(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
 
 fn set_skip_checksum_validation(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
     let node = cx.node;
-    set_switch(cx, &node.forged_payloads, is_on(words[1]))
+    set_switch(cx, &node.process.debug.forged_payloads, is_on(words[1]))
 }
 
 fn slot_migration(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
@@ -370,7 +370,7 @@ fn slot_migration(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
 
 fn pause_cron(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
     let node = cx.node;
-    set_switch(cx, &node.cron_paused, is_on(words[1]))
+    set_switch(cx, &node.process.debug.cron_paused, is_on(words[1]))
 }
 
 fn step_clock(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
@@ -389,7 +389,7 @@ fn stored_bytes(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
 
 fn aof_flush_sleep(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
     let delay_us = integer::parse_i64(words[1]).unwrap_or(0).max(0) as u64;
-    let delay = &cx.node.append_log.write_delay_us;
+    let delay = &cx.node.files.append_log.write_delay_us;
     delay.store(delay_us, Ordering::Relaxed);
     cx.reply_ok()
 }
@@ -398,7 +398,7 @@ fn aof_flush_sleep(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
 fn sleep(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
     let seconds = double::parse_f64(words[1]).unwrap_or(0.0).max(0.0);
     let duration = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
-    cx.node.halt.run(duration);
+    cx.node.process.debug.sleep.run(duration);
     cx.reply_ok()
 }
 
@@ -420,6 +420,7 @@ fn rewrite_config(cx: &mut Context<'_>, _: &[&[u8]]) -> Outcome {
 fn change_repl_id(cx: &mut Context<'_>, _: &[&[u8]]) -> Outcome {
     tracing::warn!("Changing replication IDs after receiving change-repl-id");
     cx.node
+        .replication
         .history
         .renew(&cx.node.keyspace, &cx.node.keyspace.pin());
     cx.reply_ok()
@@ -506,7 +507,7 @@ fn populate(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
 
 /// Adds a command to the replication stream without running it.
 fn replicate(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
-    if !cx.node.following.is_replica() {
+    if !cx.node.replication.following.is_replica() {
         let mut command = Vec::new();
         request(&mut command, &words[1..]);
         cx.node.keyspace.append_apart(&command);

@@ -29,13 +29,13 @@ impl Population {
             slots.sort_unstable();
             slots.dedup();
             let made = apply::apply(&thread, &slots, |view, _, _| {
-                thread.node.append_log.note_unlogged_write();
+                thread.node.files.append_log.note_unlogged_write();
                 self.make(view, &keys)
             });
             if let Err(error) = made {
                 let error = CommandError::from(error);
                 thread.stats.error_replies.add(1);
-                thread.node.errors.record(error.code());
+                thread.node.stats.errors.record(error.code());
                 return format!("-{}\r\n", error.text()).into_bytes();
             }
             tokio::task::yield_now().await;

@@ -4,9 +4,9 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::command::service::own_files::{self, Unfit};
 use crate::command::service::saving::{self, Present, SaveError};
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
 use crate::session::{PauseMode, PausedBy};
-use eagle_base::clock::steady_ms;
+use eagle_base::clock::{steady_ms, unix_ms};
 use eagle_base::process::threads::offload;
 use eagle_persist::aof::{AofPlace, FoundFiles};
 use eagle_persist::lineage::LOADING;
@@ -67,9 +67,9 @@ fn alone(
         let mut reload = pin!(offload(move || run_alone(&owner, work)));
         let done = tokio::select! {
             done = &mut reload => done,
-            () = node.loading.shown() => {
+            () = node.files.loading.shown() => {
                 // From now on clients know that the dataset is being loaded, and commands that need it are refused.
-                node.pause.end(PausedBy::Server);
+                node.clients.pause.end(PausedBy::Server);
                 reload.await
             }
         };
@@ -87,11 +87,12 @@ fn run_alone(
     work: impl FnOnce(&Arc<Node>) -> Result<(), &'static str>,
 ) -> Result<(), &'static str> {
     // A server that shuts down must not save an incomplete dataset, and nobody else may see it.
-    let _held = node.shutdown.hold_dataset();
-    node.pause
+    let _held = node.process.shutdown.hold_dataset();
+    node.clients
+        .pause
         .start(PausedBy::Server, u64::MAX, PauseMode::All, steady_ms());
     let done = catch_unwind(AssertUnwindSafe(|| work(node)));
-    node.pause.end(PausedBy::Server);
+    node.clients.pause.end(PausedBy::Server);
     done.unwrap_or(Err("ERR"))
 }
 
@@ -109,9 +110,9 @@ fn run(node: &Node, options: Options) -> Result<(), &'static str> {
         saving::try_loading(node, &path).map_err(failed)?;
     }
     // A query that was accepted earlier must not see the empty keyspace before the load begins.
-    let _loading = node.loading.begin(0, u64::MAX, unix_ms() / 1000);
+    let _loading = node.files.loading.begin(0, u64::MAX, unix_ms() / 1000);
     if options.no_save {
-        node.append_log.note_unlogged_write();
+        node.files.append_log.note_unlogged_write();
     }
     if !options.no_flush {
         saving::clear(node).map_err(failed)?;
@@ -130,8 +131,8 @@ fn run(node: &Node, options: Options) -> Result<(), &'static str> {
 fn load_files(node: &Arc<Node>) -> Result<(), String> {
     let config = node.config.snapshot();
     // Nobody writes now, so this completes the files. They are continued from here afterwards.
-    node.append_log.flush();
-    if node.append_log.is_failing() {
+    node.files.append_log.flush();
+    if node.files.append_log.is_failing() {
         return Err("The append-only file can't be written, so it is not loaded".to_owned());
     }
     let found = FoundFiles::look(&AofPlace::of(&config))?;
@@ -151,13 +152,15 @@ fn load_files(node: &Arc<Node>) -> Result<(), String> {
         keyspace.set_origin(LOADING).map_err(noted)?;
     }
     saving::clear(node)?;
-    (node.sources.replay)(node, &place, &manifest)?;
+    (node.process.sources.replay)(node, &place, &manifest)?;
     if is_read {
         keyspace.set_origin(origin).map_err(noted)?;
     }
-    if !config.persistence.appendonly && !node.following.is_replica() {
+    if !config.persistence.appendonly && !node.replication.following.is_replica() {
         // The new data may be anything, and the replication stream does not show that.
-        node.history.renew(&node.keyspace, &node.keyspace.pin());
+        node.replication
+            .history
+            .renew(&node.keyspace, &node.keyspace.pin());
     }
     node.forgive_changes(node.changes());
     tracing::warn!("Append Only File loaded by DEBUG LOADAOF");

@@ -14,7 +14,7 @@ pub(super) fn restart(cx: &mut Context<'_>, words: &[&[u8]]) -> Outcome {
         CommandError::owned(format!("ERR failed to restart the server: {why}"))
     };
     let delay_ms = words.get(1).map_or(Ok(0), |word| parse_integer(word))?;
-    let Some(file) = &cx.node.config_file else {
+    let Some(file) = &cx.node.process.config_file else {
         return Err(failed(&"it has no configuration file"));
     };
     // The file then also has the options of the command line, with absolute paths.

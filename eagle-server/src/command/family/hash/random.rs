@@ -73,7 +73,7 @@ fn remove_expired(cx: &mut Context<'_>, key: &[u8]) -> Result<(), CommandError> 
     let db = cx.db();
     let hash = cx.view.hash(db, key).ok().flatten();
     let has_expired = hash.is_some_and(|hash| hash.may_have_expired());
-    if has_expired && cx.view.may_write() && !cx.node.keeps_expired(cx.now_ms) {
+    if has_expired && cx.view.may_write() && !cx.node.keeps_expired() {
         cx.view.hash_lapse_all(db, key)?;
     }
     Ok(())

@@ -9,8 +9,8 @@ use std::sync::atomic::Ordering;
 
 pub(super) fn stats(report: &mut Report, cx: &Context<'_>) {
     let node = cx.node;
-    let sum = |counter: fn(&WorkerStats) -> &Counter| node.stats.sum(counter);
-    let kbps = |rate| node.rates.per_second(rate) as f64 / 1024.0;
+    let sum = |counter: fn(&WorkerStats) -> &Counter| node.stats.workers.sum(counter);
+    let kbps = |rate| node.stats.rates.per_second(rate) as f64 / 1024.0;
     report.integers(&[
         (
             "total_connections_received",
@@ -22,7 +22,7 @@ pub(super) fn stats(report: &mut Report, cx: &Context<'_>) {
         ),
         (
             "instantaneous_ops_per_sec",
-            node.rates.per_second(Rate::Commands),
+            node.stats.rates.per_second(Rate::Commands),
         ),
         (
             "total_net_input_bytes",
@@ -51,64 +51,79 @@ pub(super) fn stats(report: &mut Report, cx: &Context<'_>) {
             "rejected_connections",
             sum(|worker| &worker.connections_rejected),
         ),
-        ("sync_full", node.replicas.full.load(Ordering::Relaxed)),
+        (
+            "sync_full",
+            node.replication.replicas.full.load(Ordering::Relaxed),
+        ),
         (
             "sync_partial_ok",
-            node.replicas.partial.load(Ordering::Relaxed),
+            node.replication.replicas.partial.load(Ordering::Relaxed),
         ),
         (
             "sync_partial_err",
-            node.replicas.refused.load(Ordering::Relaxed),
+            node.replication.replicas.refused.load(Ordering::Relaxed),
         ),
         ("expired_keys", node.keyspace.counters().expired_keys),
     ]);
     report.field("expired_stale_perc", "0.00");
-    let expire_cycle_ms = node.expire_cycle_us.load(Ordering::Relaxed) / 1000;
+    let expire_cycle_ms = node.stats.expire_cycle_us.load(Ordering::Relaxed) / 1000;
     report.integers(&[
         ("expired_time_cap_reached_count", 0),
         ("expire_cycle_cpu_milliseconds", expire_cycle_ms),
-        ("evicted_keys", node.stats.evicted_keys.value()),
+        ("evicted_keys", node.stats.workers.evicted_keys.value()),
         (
             "evicted_clients",
-            node.clients.memory.evicted.load(Ordering::Relaxed),
+            node.clients.registry.memory.evicted.load(Ordering::Relaxed),
         ),
         ("total_eviction_exceeded_time", 0),
         ("current_eviction_exceeded_time", 0),
         ("keyspace_hits", sum(|worker| &worker.keyspace_hits)),
         ("keyspace_misses", sum(|worker| &worker.keyspace_misses)),
-        ("pubsub_channels", node.broker.channel_count() as u64),
-        ("pubsub_patterns", node.broker.pattern_count() as u64),
+        (
+            "pubsub_channels",
+            node.clients.broker.channel_count() as u64,
+        ),
+        (
+            "pubsub_patterns",
+            node.clients.broker.pattern_count() as u64,
+        ),
         (
             "pubsubshard_channels",
-            node.broker.shard_channel_count() as u64,
+            node.clients.broker.shard_channel_count() as u64,
         ),
         ("latest_fork_usec", 0),
         // The operations for which Redis would fork.
         (
             "total_forks",
-            node.saving.past().begun + node.append_log.figures().past.rewrites,
+            node.files.saving.past().begun + node.files.append_log.figures().past.rewrites,
         ),
         (
             "migrate_cached_sockets",
-            node.migrate_sockets_kept.load(Ordering::Relaxed) as u64,
+            node.peers.migrate_sockets_kept.load(Ordering::Relaxed) as u64,
         ),
         ("slave_expires_tracked_keys", 0),
-        ("active_defrag_hits", node.defrag.hits.value()),
-        ("active_defrag_misses", node.defrag.misses.value()),
-        ("active_defrag_key_hits", node.defrag.key_hits.value()),
-        ("active_defrag_key_misses", node.defrag.key_misses.value()),
+        ("active_defrag_hits", node.stats.defrag.hits.value()),
+        ("active_defrag_misses", node.stats.defrag.misses.value()),
+        ("active_defrag_key_hits", node.stats.defrag.key_hits.value()),
+        (
+            "active_defrag_key_misses",
+            node.stats.defrag.key_misses.value(),
+        ),
         (
             "total_active_defrag_time",
-            node.defrag.total_us.load(Ordering::Relaxed) / 1000,
+            node.stats.defrag.total_us.load(Ordering::Relaxed) / 1000,
         ),
         (
             "current_active_defrag_time",
-            node.defrag.current_us.load(Ordering::Relaxed) / 1000,
+            node.stats.defrag.current_us.load(Ordering::Relaxed) / 1000,
         ),
-        ("tracking_total_keys", node.tracking.keys() as u64),
-        ("tracking_total_items", node.tracking.items() as u64),
-        ("tracking_total_prefixes", node.tracking.prefixes() as u64),
-        ("unexpected_error_replies", node.errors.unexpected()),
+        ("tracking_total_keys", node.clients.tracking.keys() as u64),
+        ("tracking_total_items", node.clients.tracking.items() as u64),
+        (
+            "tracking_total_prefixes",
+            node.clients.tracking.prefixes() as u64,
+        ),
+        ("unexpected_error_replies", node.stats.errors.unexpected()),
         ("total_error_replies", sum(|worker| &worker.error_replies)),
         ("dump_payload_sanitizations", 0),
         (
@@ -131,8 +146,8 @@ pub(super) fn stats(report: &mut Report, cx: &Context<'_>) {
 }
 
 pub(super) fn commandstats(report: &mut Report, cx: &Context<'_>) {
-    for id in cx.node.stats.used_commands() {
-        let totals = cx.node.stats.command(id);
+    for id in cx.node.stats.workers.used_commands() {
+        let totals = cx.node.stats.workers.command(id);
         if totals.calls + totals.rejected + totals.failed > 0 {
             report.command(&table().entries()[id].full_name, &totals);
         }
@@ -141,13 +156,13 @@ pub(super) fn commandstats(report: &mut Report, cx: &Context<'_>) {
 
 pub(super) fn errorstats(report: &mut Report, cx: &Context<'_>) {
     let (overflowed, shown) = (
-        cx.node.errors.overflowed(),
+        cx.node.stats.errors.overflowed(),
         cx.config.dialect().error_overflow,
     );
     if overflowed > 0 && shown == ErrorOverflow::EndsCounting {
         return report.error(b"ERRORSTATS_DISABLED", 1);
     }
-    for (code, count) in cx.node.errors.counts() {
+    for (code, count) in cx.node.stats.errors.counts() {
         report.error(&code, count);
     }
     if overflowed > 0 && shown == ErrorOverflow::CountedApart {
@@ -160,8 +175,8 @@ pub(super) fn latencystats(report: &mut Report, cx: &Context<'_>) {
     if !monitoring.latency_tracking {
         return;
     }
-    for id in cx.node.stats.used_commands() {
-        let (entry, latencies) = (&table().entries()[id], cx.node.stats.latencies(id));
+    for id in cx.node.stats.workers.used_commands() {
+        let (entry, latencies) = (&table().entries()[id], cx.node.stats.workers.latencies(id));
         if latencies.total() > 0 {
             let percentiles = &monitoring.latency_tracking_info_percentiles;
             report.percentiles(&entry.full_name, &latencies, percentiles);
@@ -170,7 +185,7 @@ pub(super) fn latencystats(report: &mut Report, cx: &Context<'_>) {
 }
 
 pub(super) fn hot_keys(report: &mut Report, cx: &Context<'_>) {
-    cx.node.monitors.with_hot_keys(cx.now_ms, |run| {
+    cx.node.clients.monitors.with_hot_keys(cx.now_ms, |run| {
         if let Some(run) = run {
             report.field("hotkeys-tracking-active", u64::from(run.is_active()));
             // Redis shows the time that the counting itself takes. That is not measured here.

@@ -19,13 +19,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(super) fn persistence(report: &mut Report, cx: &Context<'_>) {
     report.integers(&[
-        ("loading", u8::from(cx.node.loading.is_shown())),
-        ("async_loading", cx.node.loading.is_aside().into()),
+        ("loading", u8::from(cx.node.files.loading.is_shown())),
+        ("async_loading", cx.node.files.loading.is_aside().into()),
         ("current_cow_peak", 0),
         ("current_cow_size", 0),
         ("current_cow_size_age", 0),
     ]);
-    let (current, past) = (cx.node.saving.current(), cx.node.saving.past());
+    let (current, past) = (cx.node.files.saving.current(), cx.node.files.saving.past());
     let shown = |progress: Option<&Arc<Progress>>, of: fn(&Progress) -> &AtomicU64| {
         progress.map_or(0, |progress| of(progress).load(Ordering::Relaxed))
     };
@@ -43,17 +43,17 @@ pub(super) fn persistence(report: &mut Report, cx: &Context<'_>) {
         // Snapshots for replicas count, as in Redis.
         (
             "rdb_bgsave_in_progress",
-            (current.is_some() || cx.node.syncs.is_running()).into(),
+            (current.is_some() || cx.node.replication.syncs.is_running()).into(),
         ),
         ("rdb_last_save_time", past.saved_at_s),
     ]);
-    let has_failed = cx.node.saving.has_failed();
+    let has_failed = cx.node.files.saving.has_failed();
     report.field(
         "rdb_last_bgsave_status",
         if has_failed { "err" } else { "ok" },
     );
     let seconds = |seconds: Option<u64>| seconds.map_or(-1, |seconds| seconds as i64);
-    let loaded = &cx.node.loaded;
+    let loaded = &cx.node.files.loaded;
     report.integers(&[
         ("rdb_last_bgsave_time_sec", seconds(past.took_s)),
         (
@@ -63,7 +63,7 @@ pub(super) fn persistence(report: &mut Report, cx: &Context<'_>) {
         ("rdb_saves", past.saves as i64),
     ]);
     if cx.node.dialect().reports_as_redis_8_8 {
-        let failures = &cx.node.services().later_counts.failed_saves_in_a_row;
+        let failures = &cx.node.stats.later_counts.failed_saves_in_a_row;
         report.field(
             "rdb_saves_consecutive_failures",
             failures.load(Ordering::Relaxed),
@@ -80,8 +80,8 @@ pub(super) fn persistence(report: &mut Report, cx: &Context<'_>) {
             loaded.keys.load(Ordering::Relaxed) as i64,
         ),
     ]);
-    append_log(report, &cx.node.append_log.figures());
-    if let Some(progress) = cx.node.loading.current() {
+    append_log(report, &cx.node.files.append_log.figures());
+    if let Some(progress) = cx.node.files.loading.current() {
         loading(report, &progress, cx.now_ms / 1000);
     }
 }
@@ -205,7 +205,7 @@ fn primary_to_come(report: &mut Report, primary: &TopologyNode) {
 }
 
 pub(super) fn replication(report: &mut Report, cx: &Context<'_>) {
-    let link = cx.node.following.link();
+    let link = cx.node.replication.following.link();
     let is_replica = match &link {
         Some(link) => {
             primary(report, cx, link);
@@ -227,14 +227,18 @@ pub(super) fn replication(report: &mut Report, cx: &Context<'_>) {
     } else {
         report.field("role", cx.role_of_primary());
     }
-    report.field("connected_slaves", cx.node.replicas.len());
+    report.field("connected_slaves", cx.node.replication.replicas.len());
     let replication = &cx.config.replication;
     let lag_max_s = u64::from(replication.min_replicas_max_lag);
     if replication.min_replicas_to_write != 0 && lag_max_s != 0 {
-        let good = cx.node.replicas.count_good(lag_max_s, steady_s());
+        let good = cx
+            .node
+            .replication
+            .replicas
+            .count_good(lag_max_s, steady_s());
         report.field("min_slaves_good_slaves", good);
     }
-    for (index, replica) in cx.node.replicas.all().iter().enumerate() {
+    for (index, replica) in cx.node.replication.replicas.all().iter().enumerate() {
         let (phase, port) = (replica.phase(), replica.offer.port);
         let lag_s = match phase {
             Phase::Online => replica.lag_s(steady_s()),
@@ -255,8 +259,11 @@ pub(super) fn replication(report: &mut Report, cx: &Context<'_>) {
         // This field is always 0. It counts replicas that use Valkey's dual-channel replication, which this server does not offer.
         report.field("replicas_waiting_psync", 0);
     }
-    report.field("master_failover_state", cx.node.failover.phase().name());
-    let identity = cx.node.history.identity();
+    report.field(
+        "master_failover_state",
+        cx.node.replication.failover.phase().name(),
+    );
+    let identity = cx.node.replication.history.identity();
     let (before, end) = identity.before.unzip();
     report.field("master_replid", identity.id);
     report.field("master_replid2", before.unwrap_or_else(|| "0".repeat(40)));
@@ -381,11 +388,11 @@ fn cache(report: &mut Report, cx: &Context<'_>) {
 pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
     let usage = cx.node.keyspace.usage();
     let room = health::pool_room(cx.node, &health::measured(cx.node));
-    let (opened, took) = &cx.node.opened;
+    let (opened, took) = &cx.node.storage.opened;
     let path = &cx.config.pool.pool_path;
     report.field("pool_path", path.replace(['\r', '\n'], "?"));
     report.field("pool_medium", opened.medium);
-    let shm = cx.node.services().shm_pool.get().map(|shm| shm.file());
+    let shm = cx.node.storage.shm_pool.get().map(|shm| shm.file());
     let kind = match (&shm, &opened.path) {
         (Some(_), _) => "shm",
         (None, Some(_)) => "file",
@@ -397,7 +404,7 @@ pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
     let status = damage.or_else(|| Some(pool_file::loss(cx.node)?.to_string()));
     let status = status.unwrap_or_else(|| "ok".to_owned());
     report.field("pool_status", status.replace(['\r', '\n'], "?"));
-    let stats = &cx.node.stats;
+    let stats = &cx.node.stats.workers;
     report.integers(&[
         ("pool_capacity_bytes", usage.capacity),
         ("pool_mapped_bytes", usage.mapped),
@@ -419,28 +426,40 @@ pub(super) fn pool(report: &mut Report, cx: &Context<'_>) {
         ("pool_harmless_damage_bytes", seals.harmless_bytes()),
         ("pool_replaced", is_replaced.load(Ordering::Relaxed).into()),
     ]);
-    let (disk, shared) = (cx.node.keyspace.disk(), &cx.node.paging.shared_bytes);
+    let (disk, shared) = (
+        cx.node.keyspace.disk(),
+        &cx.node.storage.paging.shared_bytes,
+    );
     report.integers(&[
         ("pool_write_errors", disk.write_errors()),
         ("pool_read_errors", disk.read_errors().0),
         ("pool_shared_bytes", shared.load(Ordering::Relaxed)),
         (
             "pool_locked",
-            cx.node.paging.is_locked.load(Ordering::Relaxed).into(),
+            cx.node
+                .storage
+                .paging
+                .is_locked
+                .load(Ordering::Relaxed)
+                .into(),
         ),
         (
             "pool_reclaimed_bytes",
-            cx.node.paging.reclaimed_bytes.load(Ordering::Relaxed),
+            cx.node
+                .storage
+                .paging
+                .reclaimed_bytes
+                .load(Ordering::Relaxed),
         ),
     ]);
-    let (keyspace, written) = (&cx.node.keyspace, &cx.node.paging.written_bytes);
+    let (keyspace, written) = (&cx.node.keyspace, &cx.node.storage.paging.written_bytes);
     let gaps = usage.pages.saturating_sub(usage.used);
     report.fields(&[
         ("pool_clock_bytes", keyspace.clock_bytes()),
         ("pool_spare_bytes", keyspace.spare_bytes().min(gaps)),
         ("disk_written_bytes", written.load(Ordering::Relaxed)),
     ]);
-    let paging = cx.node.paging.figures(&cx.node.keyspace);
+    let paging = cx.node.storage.paging.figures(&cx.node.keyspace);
     report.integers(&[
         ("pool_paging", u64::from(paging.is_on)),
         ("pool_memory_max_bytes", paging.bytes_max),

@@ -22,7 +22,7 @@ pub(super) fn health(report: &mut Report, cx: &Context<'_>) {
     {
         report.field("copy", cluster.look(|state| state.compared_report(copy)));
     }
-    let leftovers = cx.node.services().files.leftovers();
+    let leftovers = cx.node.files.leftovers();
     for (number, (path, bytes)) in leftovers.iter().enumerate() {
         let path = as_value(&path.display().to_string());
         report.field(

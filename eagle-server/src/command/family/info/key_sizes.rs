@@ -13,13 +13,13 @@ const COUNTED_AT_ONCE_MAX: u64 = 4096;
 pub(super) fn count_if_few(cx: &mut Context<'_>) {
     let databases = cx.config.databases();
     let keys: u64 = (0..databases).map(|db| cx.view.len(db as u8)).sum();
-    let is_loading = cx.node.loading.current().is_some();
+    let is_loading = cx.node.files.loading.current().is_some();
     if keys > COUNTED_AT_ONCE_MAX || is_loading || cx.session.namespace().is_some() {
         return;
     }
     if cx.view.may_write() {
         let counts = count_all(&mut cx.view, databases);
-        cx.node.key_sizes.replace(counts, cx.now_ms);
+        cx.node.stats.key_sizes.replace(counts, cx.now_ms);
     } else {
         cx.again = Some(Again::WithAll);
     }
@@ -31,8 +31,8 @@ pub(super) fn key_sizes(report: &mut Report, cx: &Context<'_>) {
     if cx.session.namespace().is_some() {
         return;
     }
-    let Some((counts, at_ms)) = cx.node.key_sizes.latest() else {
-        cx.node.key_sizes.ask();
+    let Some((counts, at_ms)) = cx.node.stats.key_sizes.latest() else {
+        cx.node.stats.key_sizes.ask();
         return report.field("keysizes_age_seconds", -1);
     };
     for ((db, kind), bins) in counts.iter() {
@@ -46,7 +46,7 @@ pub(super) fn key_sizes(report: &mut Report, cx: &Context<'_>) {
         );
     }
     if at_ms < cx.now_ms {
-        cx.node.key_sizes.ask();
+        cx.node.stats.key_sizes.ask();
         report.field("keysizes_age_seconds", (cx.now_ms - at_ms) / 1000);
     }
 }

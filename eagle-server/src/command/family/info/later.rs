@@ -58,7 +58,7 @@ pub(super) fn clients(report: &mut Report, cx: &Context<'_>, census: &Census) {
     report.integers(&[
         ("pubsub_clients", census.subscribed),
         ("watching_clients", census.watching),
-        ("total_watched_keys", cx.node.watch.keys()),
+        ("total_watched_keys", cx.node.clients.watch.keys()),
         ("total_blocking_keys", census.awaited_keys),
         (
             "total_blocking_keys_on_nokey",
@@ -76,7 +76,7 @@ fn pause(report: &mut Report, cx: &Context<'_>) {
         (PausedBy::Server, "shutdown_in_progress"),
         (PausedBy::Failover, "failover_in_progress"),
     ];
-    let (pause, now_ms) = (&cx.node.pause, steady_ms());
+    let (pause, now_ms) = (&cx.node.clients.pause, steady_ms());
     let reason = REASONS
         .iter()
         .find(|(by, _)| pause.is_asked_by(*by, now_ms));
@@ -99,10 +99,17 @@ pub(super) fn stats(report: &mut Report, cx: &Context<'_>) {
     if let Some(name) = dialect.expired_fields_in_info {
         report.field(name, node.keyspace.counters().expired_fields);
     }
-    let denied = |reason| node.acl.log.count(reason);
+    let denied = |reason| node.clients.acl.log.count(reason);
     if dialect.info_has_later_fields {
-        let over_query_limit = node.stats.sum(|worker| &worker.query_limit_disconnections);
-        let over_output_limit = node.clients.output_limit_disconnections.load(Relaxed);
+        let over_query_limit = node
+            .stats
+            .workers
+            .sum(|worker| &worker.query_limit_disconnections);
+        let over_output_limit = node
+            .clients
+            .registry
+            .output_limit_disconnections
+            .load(Relaxed);
         report.integers(&[
             ("client_query_buffer_limit_disconnections", over_query_limit),
             (
@@ -116,7 +123,7 @@ pub(super) fn stats(report: &mut Report, cx: &Context<'_>) {
         ]);
     }
     if node.dialect().reports_as_redis_8_8 {
-        let counts = &node.services().later_counts;
+        let counts = &node.stats.later_counts;
         report.integers(&[
             (
                 "expired_subkeys_active",

@@ -34,7 +34,7 @@ static EXECUTABLE: LazyLock<String> = LazyLock::new(|| {
 
 pub(super) fn server(report: &mut Report, cx: &Context<'_>) {
     let (node, config) = (cx.node, &cx.config);
-    let uptime_s = node.started.elapsed().as_secs();
+    let uptime_s = node.process.started.elapsed().as_secs();
     super::later::versions(report, cx);
     report.field("eagledb_version", env!("CARGO_PKG_VERSION"));
     report.field("redis_git_sha1", eagle_base::build::commit());
@@ -71,7 +71,7 @@ pub(super) fn server(report: &mut Report, cx: &Context<'_>) {
             by => by.name(),
         },
     );
-    report.field("run_id", &node.run_id);
+    report.field("run_id", &node.process.run_id);
     report.field("tcp_port", config.main_port());
     report.field("server_time_usec", cx.now_ms * 1000);
     report.field("uptime_in_seconds", uptime_s);
@@ -80,10 +80,10 @@ pub(super) fn server(report: &mut Report, cx: &Context<'_>) {
     report.field("configured_hz", config.process.hz);
     report.field("lru_clock", lru_clock(cx.now_ms));
     report.field("executable", &*EXECUTABLE);
-    let file = node.config_file.as_deref().unwrap_or(Path::new(""));
+    let file = node.process.config_file.as_deref().unwrap_or(Path::new(""));
     report.field("config_file", one_line(&file.display().to_string()));
     report.field("io_threads_active", 0);
-    let ends_ms = node.shutdown.waits_until_ms.load(Ordering::Relaxed);
+    let ends_ms = node.process.shutdown.waits_until_ms.load(Ordering::Relaxed);
     if ends_ms != 0 {
         report.field(
             "shutdown_in_milliseconds",
@@ -100,9 +100,11 @@ pub(super) fn one_line(text: &str) -> String {
 
 pub(super) fn census(cx: &Context<'_>) -> Census {
     let node = cx.node;
-    node.services()
-        .census
-        .get(&node.clients, &node.blocked, cx.session.info.id)
+    node.clients.census.get(
+        &node.clients.registry,
+        &node.clients.blocked,
+        cx.session.info.id,
+    )
 }
 
 pub(super) fn clients(report: &mut Report, cx: &Context<'_>) {
@@ -121,8 +123,11 @@ pub(super) fn clients(report: &mut Report, cx: &Context<'_>) {
         ("client_recent_max_input_buffer", census.input_bytes_max),
         ("client_recent_max_output_buffer", census.output_bytes_max),
         ("blocked_clients", census.blocked),
-        ("tracking_clients", cx.node.tracking.clients()),
-        ("clients_in_timeout_table", cx.node.blocked.with_deadline()),
+        ("tracking_clients", cx.node.clients.tracking.clients()),
+        (
+            "clients_in_timeout_table",
+            cx.node.clients.blocked.with_deadline(),
+        ),
     ]);
     super::later::clients(report, cx, &census);
 }
@@ -130,9 +135,19 @@ pub(super) fn clients(report: &mut Report, cx: &Context<'_>) {
 /// Returns the bytes in the buffers of replicas, and the bytes in the buffers of all other clients. Bytes that several replicas share are
 /// counted once.
 pub(in crate::command::family) fn client_bytes(cx: &Context<'_>) -> (u64, u64) {
-    let (node, census) = (cx.node, &cx.node.services().census);
-    let (all, replicas) = census.memory_bytes(&node.clients, &node.blocked, cx.session.info.id);
-    let shared = Vec::from_iter(node.replicas.all().iter().map(|one| one.shared_bytes()));
+    let (node, census) = (cx.node, &cx.node.clients.census);
+    let (all, replicas) = census.memory_bytes(
+        &node.clients.registry,
+        &node.clients.blocked,
+        cx.session.info.id,
+    );
+    let shared = Vec::from_iter(
+        node.replication
+            .replicas
+            .all()
+            .iter()
+            .map(|one| one.shared_bytes()),
+    );
     let repeated = shared.iter().sum::<u64>() - shared.iter().max().unwrap_or(&0);
     (
         (replicas as u64).saturating_sub(repeated),
@@ -185,7 +200,7 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
     let keyspace = &cx.node.keyspace;
     let arrays = (keyspace.uncounted_bytes()).saturating_sub(keyspace.uncounted_ring_bytes());
     let dataset = usage.used.saturating_sub(keyspace.ring_bytes() + arrays);
-    let peak = cx.node.used_peak.note(used);
+    let peak = cx.node.stats.used_peak.note(used);
     let memory = Resident::read();
     let resident = memory.all;
     let machine = process::machine_bytes();
@@ -199,7 +214,7 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
     sized(report, "used_memory_rss", resident);
     sized(report, "used_memory_peak", peak);
     if cx.node.dialect().reports_as_redis_8_8 {
-        let counts = &cx.node.services().later_counts;
+        let counts = &cx.node.stats.later_counts;
         report.field(
             "used_memory_peak_time",
             counts.note_peak(peak, cx.now_ms / 1000),
@@ -246,9 +261,12 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
     // The log ring, and what slow replicas still need but the ring no longer has.
     let ring = cx.node.keyspace.ring_state();
     let kept = (ring.head - ring.floor.min(ring.head)).min(ring.kept_bytes);
-    let replicas = cx.node.replicas.all();
+    let replicas = cx.node.replication.replicas.all();
     let held: u64 = replicas.iter().map(|replica| replica.held_bytes()).sum();
-    let (counted, maxmemory) = (cx.node.clients.counted_memory(), cx.config.memory.maxmemory);
+    let (counted, maxmemory) = (
+        cx.node.clients.registry.counted_memory(),
+        cx.config.memory.maxmemory,
+    );
     let for_clients = uncounted_client_bytes(&cx.node.keyspace, counted, maxmemory);
     report.integers(&[
         (
@@ -268,17 +286,17 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
         ),
         (
             "mem_aof_buffer",
-            cx.node.append_log.figures().buffered_bytes,
+            cx.node.files.append_log.figures().buffered_bytes,
         ),
     ]);
     report.field("mem_allocator", "libc");
     report.integers(&[
         (
             "active_defrag_running",
-            cx.node.defrag.running_percent.load(Ordering::Relaxed),
+            cx.node.stats.defrag.running_percent.load(Ordering::Relaxed),
         ),
         ("lazyfree_pending_objects", cx.node.keyspace.flushed_keys()),
-        ("lazyfreed_objects", cx.node.lazyfreed.value()),
+        ("lazyfreed_objects", cx.node.stats.lazyfreed.value()),
         ("used_memory_pool", cx.node.keyspace.stored_bytes()),
         ("used_memory_heap", cx.node.heap_bytes(&memory)),
         ("used_memory_code", memory.code),

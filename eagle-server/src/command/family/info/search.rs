@@ -9,7 +9,7 @@ pub(super) fn search(report: &mut Report, cx: &Context<'_>) {
     let mut sum = Stats::default();
     indexes.iter().for_each(|(stats, _)| sum.add(stats));
     let building = indexes.iter().filter(|(_, progress)| *progress < 1.0);
-    let (cursors, cursor_bytes) = cx.node.services().search.cursors().usage();
+    let (cursors, cursor_bytes) = cx.node.search.cursors().usage();
     report.field("search_number_of_indexes", indexes.len());
     report.field("search_number_of_active_indexes_indexing", building.count());
     report.field(

@@ -5,7 +5,7 @@ use crate::command::request::context::Context;
 use eagle_metrics::info::Report;
 
 pub(super) fn tls(report: &mut Report, cx: &Context<'_>) {
-    let (tally, context) = (&cx.node.tls.tally, cx.node.tls.context());
+    let (tally, context) = (&cx.node.process.tls.tally, cx.node.process.tls.context());
     let encrypted = super::process::census(cx).encrypted;
     report.integers(&[
         ("tls_port", u64::from(cx.config.tls.tls_port)),

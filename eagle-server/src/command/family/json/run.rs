@@ -83,7 +83,7 @@ pub(super) fn write(cx: &mut Context<'_>, mut args: Args<'_>, command: Command) 
 }
 
 pub(super) fn del(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
-    let keeps_empty = is_replayed(cx) && cx.node.following.is_from_before_redis_8();
+    let keeps_empty = is_replayed(cx) && cx.node.replication.following.is_from_before_redis_8();
     write(
         cx,
         args,

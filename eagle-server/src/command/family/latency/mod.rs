@@ -57,7 +57,7 @@ const LATEST: Command = row(
 );
 
 fn latest(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    let events = cx.node.latency.events();
+    let events = cx.node.stats.latency.events();
     cx.out.array(events.len());
     for (name, event) in events {
         let (time, latest_ms) = event.samples.last().copied().unwrap_or_default();
@@ -90,7 +90,12 @@ const HISTORY: Command = row(
 );
 
 fn history(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
-    let event = cx.node.latency.event(args.word()?).unwrap_or_default();
+    let event = cx
+        .node
+        .stats
+        .latency
+        .event(args.word()?)
+        .unwrap_or_default();
     cx.out.array(event.samples.len());
     for (time, ms) in event.samples {
         cx.out.array(2);
@@ -116,7 +121,7 @@ const GRAPH: Command = row(
 
 fn graph(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let name = args.word()?;
-    let Some(event) = cx.node.latency.event(name) else {
+    let Some(event) = cx.node.stats.latency.event(name) else {
         return Err(CommandError::quoting(&[
             b"ERR No samples available for event '",
             c_string(name),
@@ -142,7 +147,7 @@ const DOCTOR: Command = row(
 );
 
 fn doctor(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
-    let text = doctor::report(&cx.node.latency.events(), &cx.config.monitoring);
+    let text = doctor::report(&cx.node.stats.latency.events(), &cx.config.monitoring);
     cx.out.verbatim(b"txt", text);
     Ok(Flow::Done)
 }
@@ -163,7 +168,7 @@ const RESET: Command = row(
 .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"]);
 
 fn reset(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
-    let latency = &cx.node.latency;
+    let latency = &cx.node.stats.latency;
     let forgotten: usize = match args.rest() {
         [] => latency.reset(None),
         events => events.iter().map(|event| latency.reset(Some(event))).sum(),
@@ -201,7 +206,7 @@ fn histogram(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let mut known: HashMap<usize, (u64, Vec<(u64, u64)>)> = HashMap::new();
     wanted.retain(|entry| {
         let summary = known.entry(entry.id).or_insert_with(|| {
-            let latencies = cx.node.stats.latencies(entry.id);
+            let latencies = cx.node.stats.workers.latencies(entry.id);
             (latencies.total(), latencies.doublings())
         });
         summary.0 > 0

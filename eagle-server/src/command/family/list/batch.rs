@@ -65,7 +65,7 @@ fn blmovem(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     if batch.transfer(cx, source, destination)? {
         return Ok(Flow::Done);
     }
-    let growth = (batch.count_min > 1).then(|| cx.node.blocked.await_growth());
+    let growth = (batch.count_min > 1).then(|| cx.node.clients.blocked.await_growth());
     let target: Box<[u8]> = destination.into();
     cx.block(
         args.argv(),

@@ -65,7 +65,7 @@ fn shardchannels(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 
 /// Removes the subscriptions of clients that have disconnected, in case their own threads have not noticed yet.
 fn forget_gone(cx: &Context<'_>) {
-    let mut clients = cx.node.broker.subscribers();
+    let mut clients = cx.node.clients.broker.subscribers();
     clients.retain(|client| client.id != cx.session.info.id);
     for client in hung_up(&clients) {
         cx.node.forget_listener(client);
@@ -84,7 +84,10 @@ fn active(cx: &mut Context<'_>, args: Args<'_>, sharded: bool) -> Outcome {
     forget_gone(cx);
     let own = all_own(cx);
     let pattern = args.rest().first().copied().or(own.as_deref());
-    let (mut names, count) = (cx.node.broker.active(sharded, pattern), shard_counter(cx));
+    let (mut names, count) = (
+        cx.node.clients.broker.active(sharded, pattern),
+        shard_counter(cx),
+    );
     names.retain(|name| !sharded || count(name) > 0);
     cx.out.array(names.len());
     for name in names {
@@ -109,7 +112,7 @@ const NUMSUB: Command = row(
 .channels(ChannelWords::ALL.open());
 
 fn numsub(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
-    let broker = &cx.node.broker;
+    let broker = &cx.node.clients.broker;
     reply_counts(cx, args, |name| broker.listeners(name))
 }
 
@@ -135,7 +138,7 @@ fn shardnumsub(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 
 /// Counts the subscribers of a shard channel. In a sum over all nodes, another node's subscription does not count: its clients do.
 fn shard_counter<'n>(cx: &Context<'n>) -> impl Fn(&[u8]) -> usize + use<'n> {
-    let broker = &cx.node.broker;
+    let broker = &cx.node.clients.broker;
     let is_summed = cx.session.info.is_node() || wants_one_server(&cx.config, cx.session);
     move |name| match is_summed {
         true => broker.shard_listeners_but_nodes(name),
@@ -169,7 +172,7 @@ const NUMPAT: Command = row(
 
 fn numpat(cx: &mut Context<'_>, _: Args<'_>) -> Outcome {
     forget_gone(cx);
-    let broker = &cx.node.broker;
+    let broker = &cx.node.clients.broker;
     let count = match cx.session.namespace() {
         None => broker.pattern_count(),
         Some(own) => broker.patterns_below(own.prefix()),

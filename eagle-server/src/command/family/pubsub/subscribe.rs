@@ -160,7 +160,7 @@ pub(super) const SUNSUBSCRIBE: Command = row(
 fn sunsubscribe(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     unsubscribe_from(cx, Topic::ShardChannel, args.rest())?;
     if cx.session.info.follows_slots.load(Ordering::Relaxed) {
-        cx.node.relay.look();
+        cx.node.peers.relay.look();
     }
     Ok(Flow::Done)
 }
@@ -169,7 +169,7 @@ fn subscribe_to(cx: &mut Context<'_>, topic: Topic, names: &[&[u8]]) -> Outcome 
     let info = cx.session.info.clone();
     let elsewhere = scope_events(cx.node, &cx.config, cx.session, topic, names);
     for name in names {
-        let count = cx.node.broker.subscribe(&info, topic, name);
+        let count = cx.node.clients.broker.subscribe(&info, topic, name);
         confirm(cx, Confirmation::Subscribed, topic, Some(name), count);
     }
     info.subscriptions.set_subscribed();
@@ -186,7 +186,7 @@ fn subscribe_to(cx: &mut Context<'_>, topic: Topic, names: &[&[u8]]) -> Outcome 
 
 fn unsubscribe_from(cx: &mut Context<'_>, topic: Topic, names: &[&[u8]]) -> Outcome {
     let info = cx.session.info.clone();
-    let broker = &cx.node.broker;
+    let broker = &cx.node.clients.broker;
     let all: Vec<Box<[u8]>>;
     let names: Vec<&[u8]> = if names.is_empty() {
         all = broker.names(&info, topic);

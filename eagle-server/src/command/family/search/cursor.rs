@@ -26,7 +26,7 @@ struct Use {
 impl Use {
     /// The client's reply; `None` if the cursor is not here.
     fn run(&self, node: &Node) -> Option<Vec<u8>> {
-        let cursors = node.services().search.cursors();
+        let cursors = node.search.cursors();
         if self.deletes {
             return cursors.delete(self.id, &self.owner).then(|| OK.to_vec());
         }

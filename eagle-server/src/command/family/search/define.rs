@@ -74,10 +74,11 @@ pub(super) fn change(cx: &mut Context<'_>, args: &Args<'_>, edits: &[Edit]) -> O
 
 pub(super) fn create(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     // EagleDB names all rules that differ from the defaults.
-    let rules = match cx.origin().has_run_before() && cx.node.following.is_from_eagledb() {
-        true => TermRules::DEFAULT,
-        false => TermRules::configured(),
-    };
+    let rules =
+        match cx.origin().has_run_before() && cx.node.replication.following.is_from_eagledb() {
+            true => TermRules::DEFAULT,
+            false => TermRules::configured(),
+        };
     create_from(
         cx,
         args,
@@ -196,7 +197,7 @@ pub(super) async fn drop_with_keys_aside(
         let entries = definitions::share(&thread.node, cluster, &edits());
         return spreading::spread(thread, &entries).await;
     }
-    while !thread.node.following.is_replica() {
+    while !thread.node.replication.following.is_replica() {
         let edits = edits();
         if threads::run(&thread.node, move |node| {
             definitions::apply_aside(node, |_| edits)

@@ -63,7 +63,10 @@ pub(super) fn aside(
     for batch in of_slots.flat_map(|keys| keys.chunks(KEYS_PER_LOCK)) {
         let slot = batch[0].0;
         let (outcome, _) = apply_on(node, &mut worker, &[slot], None, |view, stream, notices| {
-            if !takes_writes(node) || node.slots_in_transfer.any_of(&[slot]) || has_moved(slot) {
+            if !takes_writes(node)
+                || node.peers.slots_in_transfer.any_of(&[slot])
+                || has_moved(slot)
+            {
                 left.insert(slot);
                 return Ok(());
             }
@@ -112,7 +115,7 @@ pub(super) fn in_place(cx: &mut Context<'_>, search: &Search) -> Result<(), Comm
         keys_of(opened.index(), &scope)?
     };
     for (slot, key) in keys {
-        if cx.node.slots_in_transfer.any_of(&[slot]) {
+        if cx.node.peers.slots_in_transfer.any_of(&[slot]) {
             return Err(CommandError::new(TRY_AGAIN));
         }
         if remove(&mut cx.view, search, &key)? {

@@ -10,7 +10,7 @@ use crate::command::service::search::{definitions, spreading, threads};
 use crate::command::service::shards::{PAUSE_MAX, Rounds};
 use crate::node::{Node, Thread};
 use eagle_cluster::route::TRY_AGAIN;
-use eagle_cluster::{Cluster, NodeFlags, NodeId, NodeIndex, SlotSet, Topology, holdings};
+use eagle_cluster::{Cluster, NodeFlags, NodeId, NodeIndex, SlotSet, Topology};
 use eagle_core::store::Access;
 use eagle_search::schema::Schema;
 use futures_util::future::join_all;
@@ -37,7 +37,7 @@ fn whole_share(schema: &Schema) -> Share {
 pub(super) fn only_owner(topology: &Topology, schema: &Schema) -> Option<NodeIndex> {
     let slots = whole_share(schema).slots;
     let owner = topology.owner(slots.iter().next()?)?;
-    (holdings::owned(topology, owner, &slots) == slots).then_some(owner)
+    (topology.slots_of(owner, &slots) == slots).then_some(owner)
 }
 
 /// The share of a transaction or a script. Fails unless this node has all keys of the index.
@@ -52,7 +52,10 @@ pub(super) fn own_share(cx: &Context<'_>, search: &Search) -> Result<Option<Shar
             cx.entry.full_name
         )));
     }
-    if holdings::migrating(&topology).any(|(slot, _)| share.slots.contains(slot)) {
+    if topology
+        .migrating_slots()
+        .any(|(slot, _)| share.slots.contains(slot))
+    {
         return Err(CommandError::new(TRY_AGAIN));
     }
     Ok(Some(share))
@@ -107,7 +110,7 @@ async fn present_schema(
 ) -> Result<Arc<Schema>, CommandError> {
     if node.cluster.is_some() {
         spreading::settle(node).await?;
-        let shared = node.services().search.definitions().read();
+        let shared = node.search.definitions().read();
         return shared
             .find(search.order.db, &search.order.name)
             .ok_or(NOT_FOUND);
@@ -233,7 +236,7 @@ impl Progress {
                 assigned.push((node, share));
                 continue;
             }
-            for (node, slots) in holdings::divide(topology, &mut share.slots) {
+            for (node, slots) in topology.divide(&mut share.slots) {
                 let mut part = share.clone();
                 part.slots = slots;
                 assigned.push((node, part));

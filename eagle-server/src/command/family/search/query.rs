@@ -166,17 +166,13 @@ fn finish(
         }
         Finished::Cursor(cursor) => {
             let opener = opener.expect("the request has a cursor");
-            let cursors = node.services().search.cursors();
+            let cursors = node.search.cursors();
             let opened = cursors.open(node, opener.clone(), cursor, search.order.settings.resp3);
             opened.map_err(error)
         }
         Finished::Rankings(cursors, warnings) => {
             let opener = opener.expect("the request has a cursor");
-            let ids = node
-                .services()
-                .search
-                .cursors()
-                .open_both(node, opener, *cursors);
+            let ids = node.search.cursors().open_both(node, opener, *cursors);
             let [text, vector] = ids.map_err(error)?.map(Reply::count);
             Ok(written(
                 search,
@@ -231,7 +227,6 @@ fn describe(node: &Node, search: &Search, parts: Parts) -> Result<Vec<u8>, Comma
     let schema = names::translate(Schema::clone(&search.schema), said);
     let mut reply = eagle_search::info::reply(&schema, &sum, built, settings.resp3);
     let cursors = node
-        .services()
         .search
         .cursors()
         .counts(search.order.db, &search.schema.name);

@@ -10,7 +10,7 @@ use crate::command::service::search::threads;
 use crate::indexing::{Need, Opened};
 use crate::node::Node;
 use eagle_cluster::route::{DOWN, TRY_AGAIN};
-use eagle_cluster::{Cluster, SlotSet, Topology, holdings};
+use eagle_cluster::{Cluster, SlotSet, Topology};
 use eagle_core::store::{View, key_slot};
 use eagle_search::command::Shard;
 use eagle_search::index::{Hit, Index, Order, Scope, Stats, Wanted};
@@ -200,7 +200,7 @@ impl Job {
         };
         let topology = Arc::clone(&cluster.topology());
         check_up(node, &topology)?;
-        let mut slots = holdings::owned(&topology, topology.myself(), &share.slots);
+        let mut slots = topology.slots_of(topology.myself(), &share.slots);
         if share.answered_keys.is_some() {
             let imported = share
                 .slots
@@ -209,7 +209,7 @@ impl Job {
             slots.union_with(&imported.collect());
         }
         slots.subtract(topology.hidden());
-        if node.following.is_replica() || node.following.is_recast() {
+        if node.replication.following.is_replica() || node.replication.following.is_recast() {
             slots.clear();
         }
         Ok(Some(Held { slots, topology }))
@@ -218,7 +218,7 @@ impl Job {
 
 /// A job may have been accepted before the node began to load a file, of which it must not see a part.
 fn check_loaded(node: &Node) -> Result<(), Stop> {
-    match node.loading.current().is_some() && !node.loading.is_aside() {
+    match node.files.loading.current().is_some() && !node.files.loading.is_aside() {
         true => Err(Stop::Behind(LOADING.text().to_string().into())),
         false => Ok(()),
     }
@@ -328,8 +328,9 @@ impl Attempt<'_> {
             return Ok(Vec::new());
         };
         let mut by_target: BTreeMap<_, SlotSet> = BTreeMap::new();
-        for (slot, target) in
-            holdings::migrating(topology).filter(|(slot, _)| slots.contains(*slot))
+        for (slot, target) in topology
+            .migrating_slots()
+            .filter(|(slot, _)| slots.contains(*slot))
         {
             by_target.entry(target).or_default().insert(slot);
         }

@@ -11,7 +11,7 @@ use crate::command::request::args::Args;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::service::sentinel::Service;
 use crate::node::Node;
-use crate::node::services::SentinelEvent;
+use crate::node::sentinel::SentinelEvent;
 use eagle_acl::PasswordHash;
 use eagle_base::config::Secret;
 use eagle_cluster::Entrance;
@@ -260,7 +260,7 @@ impl PortClient {
             sections.is_empty() || ["all", "default", "everything"].into_iter().any(is_named);
         let (config, mut texts) = (node.config.load(), Vec::new());
         if wants_all || is_named("server") {
-            let (dialect, uptime_s) = (node.dialect(), node.started.elapsed().as_secs());
+            let (dialect, uptime_s) = (node.dialect(), node.process.started.elapsed().as_secs());
             let mode = match config.process.extended_redis_compatibility {
                 true => "redis_mode",
                 false => dialect.mode_in_info,

@@ -16,7 +16,7 @@ use crate::command::run::lock::PUT_OFF;
 use crate::session::Session;
 use bytes::Bytes;
 use eagle_budget::Limits;
-use eagle_cluster::{SlotSet, Topology, holdings};
+use eagle_cluster::{SlotSet, Topology};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::{KeyInfo, PREFETCH_MAX, SLOTS, ValueType, key_slot};
 use eagle_series::Error;
@@ -187,7 +187,7 @@ fn require_all(covered: &SlotSet, topology: &Topology) -> Result<(), Error> {
     }
     let mut open = SlotSet::full();
     open.subtract(covered);
-    let is_whole = holdings::divide(topology, &mut open).is_empty();
+    let is_whole = topology.divide(&mut open).is_empty();
     is_whole.then_some(()).ok_or(MOVING)
 }
 

@@ -188,7 +188,7 @@ impl Database<'_, '_> {
     /// Updates the eviction clock of a key that the command has not named.
     pub(super) fn note_use(&self, key: &[u8]) {
         let (cx, policy) = (&*self.cx, self.cx.config.memory.maxmemory_policy);
-        if cx.entry.has(Flags::WRITE) && cx.node.monitors.is_on(Observer::Modifications) {
+        if cx.entry.has(Flags::WRITE) && cx.node.clients.monitors.is_on(Observer::Modifications) {
             cx.view.note_uses(cx.db(), [key], |_| lru_clock(cx.now_ms));
         } else if counts_uses(policy) && !cx.session.info.no_touch.load(Relaxed) {
             cx.note_uses([key]);

@@ -158,7 +158,7 @@ impl Context<'_> {
             args,
             adds,
             node_entries_max,
-            self.session.origin().has_run_before(),
+            self.session.origin.has_run_before(),
         )
     }
 }

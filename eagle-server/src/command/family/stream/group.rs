@@ -82,7 +82,7 @@ fn entries_read(
 ) -> Result<Option<u64>, CommandError> {
     // Do not limit an `ENTRIESREAD` count that comes from an EagleDB primary. That primary has already applied its own limit, and sends the
     // count that it has stored.
-    let is_final = cx.origin().has_run_before() && cx.node.following.is_from_eagledb();
+    let is_final = cx.origin().has_run_before() && cx.node.replication.following.is_from_eagledb();
     if is_final || !cx.node.dialect().limits_entries_read {
         return Ok(given);
     }

@@ -107,7 +107,7 @@ async fn with_alarm(
             Ok(()) = due.changed() => is_set = true,
             () = tokio::time::sleep(left), if is_set => {
                 is_set = false;
-                node.blocked.post([key.clone()]);
+                node.clients.blocked.post([key.clone()]);
             }
         }
     }

@@ -133,12 +133,9 @@ const NO_DIGEST: CommandError = CommandError::new("ERR must be exactly 16 hexade
 fn digest(string: &impl Pieces) -> [u8; DIGEST_DIGITS] {
     let mut hasher = Xxh3Default::new();
     string.for_each(|piece| hasher.update(piece));
-    let hash = hasher.digest();
     let mut digits = [0; DIGEST_DIGITS];
-    for (at, digit) in digits.iter_mut().enumerate() {
-        let nibble = (hash >> (60 - 4 * at)) & 15;
-        *digit = b"0123456789abcdef"[nibble as usize];
-    }
+    hex::encode_to_slice(hasher.digest().to_be_bytes(), &mut digits)
+        .expect("each byte has two digits");
     digits
 }
 

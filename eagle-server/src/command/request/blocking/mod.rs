@@ -159,7 +159,7 @@ impl Context<'_> {
     /// Wakes the clients that wait for the list at `key` to be longer. Other clients wait only for missing keys.
     #[inline]
     pub fn note_grown(&mut self, key: &[u8]) {
-        if self.node.blocked.is_growth_awaited() {
+        if self.node.clients.blocked.is_growth_awaited() {
             self.view.note_readied(self.session.db, key);
         }
     }
@@ -186,7 +186,12 @@ impl Context<'_> {
         let also_locked: SmallVec<_, _> =
             block.also_locked.iter().map(|key| key_slot(key)).collect();
         let awaited = block.keys.iter().map(|key| key_slot(key));
-        let pairs = self.node.blocked.destinations.join(awaited, &also_locked);
+        let pairs = self
+            .node
+            .clients
+            .blocked
+            .destinations
+            .join(awaited, &also_locked);
         let task = Task {
             entry: self.entry,
             user: self.session.user.clone(),
@@ -208,7 +213,11 @@ impl Context<'_> {
             deadline_ms: block.deadline_ms,
             keys: block.keys.iter().map(|key| Box::from(*key)).collect(),
         };
-        let (waiter, answer) = self.node.blocked.add(self.node.keyspace.awaited(), arrival);
+        let (waiter, answer) = self
+            .node
+            .clients
+            .blocked
+            .add(self.node.keyspace.awaited(), arrival);
         let wait = WaitHere {
             node: self.thread.node.clone(),
             waiter,
@@ -225,7 +234,8 @@ impl Context<'_> {
     #[inline]
     pub fn signal_ready(&mut self, key: &[u8]) {
         let db = self.db();
-        if self.node.keyspace.awaited().covers(key) && self.node.blocked.is_awaited(db, key) {
+        if self.node.keyspace.awaited().covers(key) && self.node.clients.blocked.is_awaited(db, key)
+        {
             self.ready.push((db, key.into()));
         }
     }
@@ -233,7 +243,7 @@ impl Context<'_> {
     /// Says that any key of `db` may have changed (FLUSHDB, SWAPDB).
     pub fn signal_database(&mut self, db: u8) {
         if !self.node.keyspace.awaited().is_none() {
-            let keys = self.node.blocked.keys_of(db);
+            let keys = self.node.clients.blocked.keys_of(db);
             self.ready.extend(keys.into_iter().map(|key| (db, key)));
         }
     }
@@ -251,11 +261,11 @@ pub(in crate::command) fn note_ready(
     }
     // Skip keys whose new type no client is blocked on.
     let readied = committed.readied().iter();
-    let readied = readied.filter(|(_, kind)| node.blocked.awaits_kind(*kind));
+    let readied = readied.filter(|(_, kind)| node.clients.blocked.awaits_kind(*kind));
     let readied = readied.map(|(key, _)| key);
-    let readied = readied.filter(|key| node.blocked.is_awaited(key.0, &key.1));
+    let readied = readied.filter(|key| node.clients.blocked.is_awaited(key.0, &key.1));
     let lost = committed.lost().iter();
-    let lost = lost.filter(|key| node.blocked.is_loss_awaited(key.0, &key.1));
+    let lost = lost.filter(|key| node.clients.blocked.is_loss_awaited(key.0, &key.1));
     ready.extend(readied.chain(lost).cloned());
 }
 
@@ -264,7 +274,7 @@ pub fn post_ready(node: &Node, committed: &Committed<'_>) {
     let mut ready = Vec::new();
     note_ready(node, committed, &mut ready);
     if !ready.is_empty() {
-        node.blocked.post(ready);
+        node.clients.blocked.post(ready);
     }
 }
 
@@ -360,7 +370,7 @@ impl Drop for WaitHere {
     fn drop(&mut self) {
         if let Some(claim) = self.waiter.claim() {
             let node = &self.node;
-            claim.leave(&node.blocked, node.keyspace.awaited());
+            claim.leave(&node.clients.blocked, node.keyspace.awaited());
         }
     }
 }
@@ -380,7 +390,7 @@ fn answer_with(node: &Node, waiter: &Waiter, answer: Answer) -> bool {
         return false;
     };
     waiter.client.commands.add(1);
-    claim.answer(&node.blocked, node.keyspace.awaited(), answer);
+    claim.answer(&node.clients.blocked, node.keyspace.awaited(), answer);
     true
 }
 
@@ -395,7 +405,7 @@ pub fn count_failed(thread: &Thread, waiter: &Waiter) {
 pub fn fail(node: &Node, waiter: &Waiter, error: &CommandError, closing: bool) -> bool {
     let failed = answer_with(node, waiter, error_answer(waiter, error, closing));
     if failed {
-        node.errors.record(error.code());
+        node.stats.errors.record(error.code());
     }
     failed
 }

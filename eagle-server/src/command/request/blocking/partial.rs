@@ -34,14 +34,16 @@ impl Partial {
             self.is_due.store(true, Relaxed);
             drop(claim);
             let keys = waiter.keys().iter();
-            node.blocked.post(keys.map(|key| (waiter.db, key.clone())));
+            node.clients
+                .blocked
+                .post(keys.map(|key| (waiter.db, key.clone())));
         } else {
             let empty = Answer {
                 reply: b"*0\r\n".to_vec(),
                 closing: false,
             };
             waiter.client.commands.add(1);
-            claim.answer(&node.blocked, node.keyspace.awaited(), empty);
+            claim.answer(&node.clients.blocked, node.keyspace.awaited(), empty);
         }
         true
     }

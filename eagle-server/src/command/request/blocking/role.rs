@@ -7,7 +7,7 @@ use crate::command::request::spec::Flags;
 use crate::node::{Node, Thread};
 use crate::session::{ClientInfo, WaitEnd, Waiter};
 use eagle_cluster::Entrance;
-use eagle_cluster::route::{Route, redirection_for};
+use eagle_cluster::route::{self, Route};
 use eagle_core::store::key_slot;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -17,11 +17,11 @@ const FORCED: CommandError = CommandError::new(
 
 /// Ends all waits and their connections. Clients that CLIENT PAUSE holds go on waiting, as in Redis.
 pub fn disconnect_all(node: &Node) {
-    for client in node.clients.all() {
+    for client in node.clients.registry.all() {
         client.end_wait(WaitEnd::RoleChanged);
     }
     let redirects_in_cluster = node.dialect().keeps_blocked_readers;
-    for waiter in node.blocked.all() {
+    for waiter in node.clients.blocked.all() {
         // Who waits at another node has no keys here.
         if waiter.keys().is_empty() {
             continue;
@@ -54,7 +54,7 @@ fn moved(node: &Node, waiter: &Waiter) -> Option<CommandError> {
         local: waiter.client.laddr.parse().ok(),
     };
     let route = Route::Moved(slot, topology.owner(slot)?);
-    redirection_for(&topology, route, client).map(CommandError::owned)
+    route::redirection(&topology, route, client).map(CommandError::owned)
 }
 
 /// The error that names this replica's primary, if the client follows such errors (CLIENT CAPA REDIRECT). A cluster has
@@ -63,7 +63,7 @@ pub fn redirection(node: &Node, client: &ClientInfo) -> Option<CommandError> {
     if !client.takes_redirects.load(Relaxed) || node.cluster.is_some() {
         return None;
     }
-    let primary = &node.following.link()?.primary;
+    let primary = &node.replication.following.link()?.primary;
     Some(CommandError::owned(format!(
         "REDIRECT {}:{}",
         primary.host, primary.port
@@ -81,6 +81,6 @@ pub fn wait_refusal(thread: &Thread, client: &ClientInfo, why: WaitEnd) -> Optio
         }
     };
     thread.stats.error_replies.add(1);
-    thread.node.errors.record(error.code());
+    thread.node.stats.errors.record(error.code());
     Some(format!("-{}\r\n", error.text()).into_bytes())
 }

@@ -73,7 +73,7 @@ pub(in crate::command) fn hung_up_if_lost(
     let (node, client) = (node.clone(), client.clone());
     changed(flow, move |reply| {
         is_outage(reply).then(|| {
-            node.clients.end(&client);
+            node.clients.registry.end(&client);
             Vec::new()
         })
     })

@@ -17,7 +17,7 @@ use crate::node::{Node, Thread};
 use crate::pubsub::{Confirmation, Topic};
 use crate::session::{ClientInfo, ReplyMode};
 use eagle_acl::Identity;
-use eagle_cluster::proxy::{Channel, Host, Login, Owner, Subject, try_to_listen};
+use eagle_cluster::proxy::{Channel, Host, Login, Owner, Subject};
 use eagle_cluster::route::{DOWN, UNBOUND};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::key_slot;
@@ -112,21 +112,21 @@ impl Listener {
     async fn subscribe(self, subjects: Vec<Subject>) -> Vec<u8> {
         let (node, info, topic) = (&*self.thread.node, &self.info, self.topic);
         let held = match topic {
-            Topic::ShardChannel => node.relay.listen_to(subjects).await,
+            Topic::ShardChannel => node.peers.relay.listen(subjects).await,
             // A node that is down must not cost the client the events of the others.
-            _ => Ok(try_to_listen(&node.relay, subjects).await),
+            _ => Ok(node.peers.relay.try_to_listen(subjects).await),
         };
         let held = match held {
             Ok(held) => held,
             Err(why) => {
-                node.errors.record("CLUSTERDOWN");
+                node.stats.errors.record("CLUSTERDOWN");
                 return format!("-CLUSTERDOWN forwarding failed: {why}\r\n").into_bytes();
             }
         };
         let mut out = Writer::new(self.protocol);
         let scope = info.subscriptions.event_scope();
         for name in &self.names {
-            let count = node.broker.subscribe(info, topic, name);
+            let count = node.clients.broker.subscribe(info, topic, name);
             Confirmation::Subscribed.write(&mut out, topic, Some(scope.said(name)), count);
         }
         info.subscriptions.set_subscribed();
@@ -137,14 +137,16 @@ impl Listener {
         let is_pattern = topic == Topic::Pattern;
         let is_allowed = |name: &Channel| may_access_channel(&self.user, name, is_pattern);
         if !self.names.iter().all(is_allowed) {
-            node.clients.end(info);
+            node.clients.registry.end(info);
         }
         drop(held);
         if let (Topic::ShardChannel, Some(cluster)) = (topic, &node.cluster) {
             // A slot of this node may have left meanwhile.
             let topology = cluster.topology();
             let left = |name: &&Channel| !topology.is_my_shards(key_slot(name));
-            node.relay.adopt(self.names.iter().filter(left).cloned());
+            node.peers
+                .relay
+                .adopt(self.names.iter().filter(left).cloned());
         }
         if self.reply_mode == ReplyMode::On {
             out.take().into()
@@ -175,7 +177,7 @@ impl Host for RelayHost {
     }
 
     fn listeners(&self, channel: &[u8]) -> usize {
-        self.0.node.broker.shard_listeners(channel)
+        self.0.node.clients.broker.shard_listeners(channel)
     }
 
     fn deliver(&self, channel: &[u8], payload: &[u8]) {
@@ -184,14 +186,15 @@ impl Host for RelayHost {
 
     fn lost(&self, channel: &[u8]) {
         let node = &*self.0.node;
-        node.broker
+        node.clients
+            .broker
             .lose_channel(channel, &mut |client, message| node.send(client, message));
     }
 
     fn events(&self) -> Option<Vec<Subject>> {
         let node = &self.0.node;
         let (patterns, caches) = (
-            node.event_listeners.wanted_patterns(),
+            node.peers.event_listeners.wanted_patterns(),
             feeds::has_caches(node),
         );
         (caches || !patterns.is_empty()).then(|| {
@@ -223,7 +226,11 @@ impl Host for RelayHost {
 /// Runs the node's relay forever. Returns at once if another thread runs it already.
 pub async fn serve_relay(thread: Rc<Thread>) {
     let node: Arc<Node> = thread.node.clone();
-    if node.cluster.is_some() && node.relay.begin() {
-        node.relay.clone().serve(Rc::new(RelayHost(thread))).await;
+    if node.cluster.is_some() && node.peers.relay.begin() {
+        node.peers
+            .relay
+            .clone()
+            .serve(Rc::new(RelayHost(thread)))
+            .await;
     }
 }

@@ -15,7 +15,7 @@ use crate::command::run::routing::{WAIT, is_on};
 use crate::node::{Node, Thread};
 use crate::session::Session;
 use bytes::Bytes;
-use eagle_cluster::proxy::{Dialect, ForwardedRequest, NamedScript, as_script, encode};
+use eagle_cluster::proxy::{Dialect, ForwardedRequest, NamedScript, encode};
 use eagle_cluster::route::{Route, TRY_AGAIN};
 use eagle_cluster::{Namespace, Topology};
 use eagle_core::text::integer::parse_i64;
@@ -78,7 +78,7 @@ impl Dispatch<'_, '_> {
         let owner = topology.owner(slot)?;
         let is_plain = topology.is_ok() && owner != topology.myself() && !topology.is_open(slot);
         if !is_plain
-            || !session.origin().is_routed()
+            || !session.origin.is_routed()
             || session.readonly && topology.is_my_primarys(slot)
         {
             return None;
@@ -132,7 +132,7 @@ impl Dispatch<'_, '_> {
         let script = named_script(&batch.thread.node, request);
         let is_read = entry.has(Flags::READONLY);
         let shape = |sent: ForwardedRequest| match entry.runs_script() {
-            true => as_script(sent).script(script).asking(target.asking),
+            true => sent.script(script).asking(target.asking),
             false => sent.asking(target.asking),
         };
         let lane = Lane::new(topology, target.peer(), dialect);

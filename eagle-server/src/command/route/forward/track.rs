@@ -18,7 +18,7 @@ use crate::command::service::feeds;
 use crate::node::Node;
 use crate::session::{CachingFlags, ClientInfo, Session};
 use crate::tracking::{Delivery, tell_to_flush};
-use eagle_cluster::proxy::{Order, detours, is_outage};
+use eagle_cluster::proxy::{Order, is_outage};
 use std::cell::RefCell;
 use std::sync::Arc;
 
@@ -62,14 +62,14 @@ impl Dispatch<'_, '_> {
             if !feeds::join(node, &session.info, true) {
                 return WAIT;
             }
-            node.tracking.remember(&session.info, key.name);
+            node.clients.tracking.remember(&session.info, key.name);
             let ends = [topology.owner(key.slot), topology.migrating_to(key.slot)];
             is_heard &= ends
                 .into_iter()
                 .flatten()
                 .all(|end| feeds::hears(node, topology, end));
         }
-        let before = (topology.version(), detours(&session.order));
+        let before = (topology.version(), session.order.detours());
         let flow = run(self);
         let session = &*self.session;
         if matches!(flow, Flow::Done | Flow::Paused(_)) {
@@ -101,13 +101,13 @@ impl Dispatch<'_, '_> {
 
 /// While this stays the same, requests are answered by the nodes that the topology names.
 fn course(node: &Node, order: &Order) -> Option<(u64, u64)> {
-    Some((node.cluster.as_ref()?.topology().version(), detours(order)))
+    Some((node.cluster.as_ref()?.topology().version(), order.detours()))
 }
 
 impl TrackedKeys {
     /// The invalidation that must follow the reply; empty if the client may keep all of it.
     fn invalidation(&self, reply: &[u8]) -> Vec<u8> {
-        let tracking = &self.node.tracking;
+        let tracking = &self.node.clients.tracking;
         let is_heard = self.heard_at == course(&self.node, &self.order);
         let is_stale = |key: &&[u8]| !is_heard || !tracking.is_remembered(&self.client, key);
         let names = self.keys.iter().flatten().map(|key| &**key);
@@ -117,7 +117,7 @@ impl TrackedKeys {
         }
         let told = RefCell::default();
         let delivery = Delivery {
-            clients: &self.node.clients,
+            clients: &self.node.clients.registry,
             send: &|to, message| {
                 if to.target.id == self.client.id {
                     *told.borrow_mut() = message.to_vec();

@@ -198,7 +198,7 @@ impl Waiting {
     pub(super) async fn denial(&self) -> Vec<u8> {
         let node = &self.thread.node;
         loop {
-            let changed = node.blocked.rights_changed.notified();
+            let changed = node.clients.blocked.rights_changed.notified();
             if !self.user.is_unrestricted() {
                 let config = node.config.snapshot();
                 let mut session = Session::new(self.client.clone(), &self.user);

@@ -176,7 +176,7 @@ impl Waiting {
             deadline_ms: self.deadline_ms,
             keys: Vec::new(),
         };
-        let (waiter, answer) = node.blocked.add(node.keyspace.awaited(), arrival);
+        let (waiter, answer) = node.clients.blocked.add(node.keyspace.awaited(), arrival);
         Registered {
             node,
             waiter,
@@ -195,7 +195,7 @@ struct Registered {
 impl Drop for Registered {
     fn drop(&mut self) {
         if let Some(claim) = self.waiter.claim() {
-            claim.leave(&self.node.blocked, self.node.keyspace.awaited());
+            claim.leave(&self.node.clients.blocked, self.node.keyspace.awaited());
         }
     }
 }

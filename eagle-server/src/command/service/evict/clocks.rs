@@ -9,8 +9,9 @@ use crate::command::request::args::parse_integer;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::permission::may_run;
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
 use crate::session::Observer;
+use eagle_base::clock::unix_ms;
 use eagle_core::resp::{Reply, ReplyLimits};
 use eagle_core::store::{Access, DATABASES_MAX, Density, PREFETCH_MAX};
 
@@ -27,9 +28,9 @@ pub(crate) fn are_needed(node: &Node) -> bool {
 /// exchange reads all keys.
 pub(crate) fn are_shared(node: &Node) -> bool {
     are_needed(node)
-        && !node.monitors.is_on(Observer::Modifications)
+        && !node.clients.monitors.is_on(Observer::Modifications)
         && !node.keyspace.is_paging()
-        && !node.loading.is_shown()
+        && !node.files.loading.is_shown()
         && !node.is_damaged()
 }
 

@@ -3,7 +3,7 @@
 use super::Case;
 use super::measure::SILENT_MS;
 use crate::command::service::foreign_keys;
-use eagle_cluster::lossless::{self, Admission};
+use eagle_cluster::lossless::Admission;
 use eagle_cluster::outdated::WAY_OUT;
 use eagle_cluster::{NodeFlags, NodeIndex, SLOT_COUNT, Topology, TopologyNode};
 use eagle_core::store::DATABASES_MAX;
@@ -64,7 +64,7 @@ pub(super) fn state(case: &Case<'_>) -> Option<Finding> {
     let serving = topology.serving();
     let owners = || serving.iter().map(|index| topology.node(*index));
     // A node that has just started has heard from no other yet.
-    let has_listened = case.node.started.elapsed().as_millis() > u128::from(SILENT_MS);
+    let has_listened = case.node.process.started.elapsed().as_millis() > u128::from(SILENT_MS);
     let is_lost = |index: &NodeIndex| {
         let node = topology.node(*index);
         is_unreachable(node) || has_listened && is_silent(case, node)
@@ -80,14 +80,14 @@ pub(super) fn state(case: &Case<'_>) -> Option<Finding> {
         false => (0..SLOT_COUNT).filter(is_unserved).count(),
     };
     let is_whole = topology.is_ok() && unserved == 0;
-    let formation = &case.node.health.formation;
+    let formation = &case.node.stats.health.formation;
     let is_forming = formation.follow(!serving.is_empty(), is_whole, case.now_ms / 1000)
         && lost.is_empty()
         && (0..DATABASES_MAX as u8).all(|db| case.node.keyspace.len(db) == 0);
     if is_whole {
         return lossless_refusal(case).or_else(|| unclaimed(case, &topology));
     }
-    if case.node.services().measured.compares_data() {
+    if case.node.stats.measured.compares_data() {
         let detail = "Commands are refused with CLUSTERDOWN: this primary has lost data, and a replica may have more. The log says which.";
         return Some(Finding::critical(Reason::ClusterDown, detail).sending_away(true));
     }
@@ -132,7 +132,7 @@ pub(super) fn state(case: &Case<'_>) -> Option<Finding> {
 fn unclaimed(case: &Case<'_>, topology: &Topology) -> Option<Finding> {
     let slots = case
         .node
-        .services()
+        .stats
         .measured
         .unclaimed_slots()
         .lasting(case.config);
@@ -147,8 +147,7 @@ fn unclaimed(case: &Case<'_>, topology: &Topology) -> Option<Finding> {
 }
 
 fn lossless_refusal(case: &Case<'_>) -> Option<Finding> {
-    let Admission::Refuse(reason) = lossless::gate(case.node.cluster.as_ref()?).admit(|| None)
-    else {
+    let Admission::Refuse(reason) = case.node.cluster.as_ref()?.gate().admit(|| None) else {
         return None;
     };
     let detail = format!("Commands for this shard are refused with CLUSTERDOWN: {reason}.");
@@ -178,7 +177,7 @@ pub(super) fn silent(case: &Case<'_>) -> Option<Finding> {
 /// A sentence about the nodes that are too old for this version; `None` if there are none.
 pub(super) fn outdated(case: &Case<'_>) -> Option<String> {
     let topology = case.node.cluster.as_ref()?.topology();
-    let names = named(&topology, |index, _| topology.is_outdated(index))?;
+    let names = named(&topology, |_, node| node.details.is_outdated)?;
     Some(format!(
         "EagleDB 0.5.0 or earlier runs at {names}, and cannot be in one cluster with this version. {WAY_OUT}"
     ))

@@ -4,7 +4,8 @@
 //! disk. A machine that is merely busy is not reported either.
 
 use super::Case;
-use crate::node::Node;
+use crate::node::{Node, spare_time};
+use eagle_core::process::cgroup::{Membership, counter};
 use eagle_metrics::health::{Finding, Reason};
 use std::fs::read_to_string;
 use std::time::{Duration, Instant};
@@ -20,7 +21,7 @@ const THROTTLED: &str = "Its cgroup uses up its CPU quota in nearly every period
 const DELAYED: &str = "Its threads wait for a processor most of the time.";
 
 pub(super) fn starved(case: &Case<'_>) -> Option<Finding> {
-    let detail = case.node.services().measured.cpu_shortage()?;
+    let detail = case.node.stats.measured.cpu_shortage()?;
     Some(Finding::warning(Reason::CpuStarved, detail))
 }
 
@@ -37,7 +38,7 @@ impl Sample {
     pub(super) fn take() -> Sample {
         Sample {
             at: Instant::now(),
-            delay: delay(),
+            delay: spare_time::waited(),
             periods: periods(),
         }
     }
@@ -47,7 +48,7 @@ impl Sample {
     pub(super) fn renew(&mut self, node: &Node) {
         if self.at.elapsed() >= WINDOW {
             let before = std::mem::replace(self, Sample::take());
-            node.services()
+            node.stats
                 .measured
                 .set_cpu_shortage(self.shortage_since(&before));
         }
@@ -65,28 +66,11 @@ impl Sample {
     }
 }
 
-fn delay() -> Option<Duration> {
-    let stat = read_to_string("/proc/thread-self/schedstat").ok()?;
-    Some(Duration::from_nanos(stat.split(' ').nth(1)?.parse().ok()?))
-}
-
 fn periods() -> Option<(u64, u64)> {
-    let membership = read_to_string("/proc/self/cgroup").ok()?;
-    membership.lines().find_map(|line| {
-        let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        // Find the line of the `cpu` controller (cgroup version 1), or the line without a controller name (cgroup version 2).
-        let mount = controllers
-            .split(',')
-            .find(|name| ["", "cpu"].contains(name))?;
-        // If the cgroup's path does not exist, read the root cgroup. In a container, the path may be that of the host, while the
-        // container's own cgroup is mounted as the root.
-        let read = |group: &str| read_to_string(format!("/sys/fs/cgroup/{mount}{group}/cpu.stat"));
-        let stat = read(group).or_else(|_| read("")).ok()?;
-        let count = |name: &str| {
-            stat.lines()
-                .find_map(|line| line.strip_prefix(name)?.parse().ok())
-        };
-        count("nr_periods ").zip(count("nr_throttled "))
+    Membership::own()?.groups("cpu").find_map(|group| {
+        let mut folders = group.folders();
+        let stat = folders.find_map(|folder| read_to_string(folder.join("cpu.stat")).ok())?;
+        counter(&stat, "nr_periods").zip(counter(&stat, "nr_throttled"))
     })
 }
 

@@ -5,10 +5,10 @@ use super::replication::complete_copies;
 use super::setup::{self, Users};
 use super::{Case, size};
 use crate::node::Node;
-use crate::node::services::Forecast;
+use crate::node::measurements::Forecast;
 use crate::repl::setup::Setup;
 use eagle_cluster::Cluster;
-use eagle_cluster::lossless::{self, Obstacle};
+use eagle_cluster::lossless::Obstacle;
 use eagle_metrics::health::{Finding, Level, Reason};
 use eagle_metrics::successor::{self, COMPARED};
 
@@ -16,13 +16,14 @@ use eagle_metrics::successor::{self, COMPARED};
 const NAMED_MAX: usize = 6;
 
 pub(super) fn blocked(case: &Case<'_>) -> Option<Finding> {
-    let forecast = case.node.services().measured.forecast();
-    (forecast.blocked).filter(|_| forecast.is_of_replica == case.node.following.is_replica())
+    let forecast = case.node.stats.measured.forecast();
+    (forecast.blocked)
+        .filter(|_| forecast.is_of_replica == case.node.replication.following.is_replica())
 }
 
 pub(super) fn harmful(case: &Case<'_>) -> Option<Finding> {
-    let found = case.node.services().measured.forecast().harmful;
-    found.filter(|_| !case.node.following.is_replica())
+    let found = case.node.stats.measured.forecast().harmful;
+    found.filter(|_| !case.node.replication.following.is_replica())
 }
 
 /// On a primary, updates the prediction of whether a failover would work. On a replica, updates the settings that it reports to its
@@ -30,7 +31,7 @@ pub(super) fn harmful(case: &Case<'_>) -> Option<Finding> {
 pub(super) fn measure(node: &Node, cluster: &Cluster, users: &mut Users) {
     let is_of_replica = cluster.topology().my_primary().is_some();
     let own = setup::of(node, users);
-    node.services().replication.setup().set(&own);
+    node.replication.setup().set(&own);
     let (obstacle, has_synchronous_replica) =
         cluster.look(|state| (state.failover_obstacle(), state.has_synchronous_replica()));
     let (topology, replicas) = (cluster.topology(), complete_copies(node));
@@ -49,8 +50,8 @@ pub(super) fn measure(node: &Node, cluster: &Cluster, users: &mut Users) {
             name: replica.name(),
         };
         harms.extend(pair.memory(node));
-        let mut others = pair.settings(lossless::gate(cluster).is_on());
-        others.extend(pair.limits(node.clients.len(), replicas.len() - 1));
+        let mut others = pair.settings(cluster.gate().is_on());
+        others.extend(pair.limits(node.clients.registry.len(), replicas.len() - 1));
         harms.extend(others.into_iter().map(|text| (Level::Warning, text)));
     }
     harms.sort_by(|one, other| (other.0, &one.1).cmp(&(one.0, &other.1)));
@@ -60,7 +61,7 @@ pub(super) fn measure(node: &Node, cluster: &Cluster, users: &mut Users) {
         .take(NAMED_MAX)
         .map(|(_, text)| &**text)
         .collect();
-    node.services().measured.set_forecast(Forecast {
+    node.stats.measured.set_forecast(Forecast {
         blocked: (obstacle.map(describe).or(lacks_copy))
             .map(|detail| Finding::warning(Reason::FailoverBlocked, detail)),
         harmful: (harms.first())

@@ -8,7 +8,7 @@ pub(super) fn kept_copies(case: &Case<'_>) -> Option<Finding> {
     if let Some(failure) = foreign_keys::failure(case.node) {
         return Some(Finding::critical(Reason::CopyKept, failure));
     }
-    let kept = case.node.services().files.kept_copies();
+    let kept = case.node.files.kept_copies();
     let names = Vec::from_iter(kept.iter().map(|path| path.display().to_string()));
     let detail = || {
         format!(

@@ -4,7 +4,6 @@ use super::replication::complete_copies;
 use crate::node::Node;
 use eagle_base::config::topic::lossless::LosslessMode;
 use eagle_base::config::{Config, Fsync};
-use eagle_cluster::lossless;
 use eagle_core::pmem::MediumKind;
 use eagle_metrics::losses::Loss;
 use eagle_persist::aof::Mode;
@@ -20,11 +19,11 @@ pub(crate) fn losses(node: &Node) -> Option<[Loss; 3]> {
             by_lost_machine(node),
         ]
     };
-    (!node.following.is_replica()).then(all)
+    (!node.replication.following.is_replica()).then(all)
 }
 
 fn by_crash(node: &Node, config: &Config) -> Loss {
-    match node.opened.0.path.is_some() && super::measured(node).pool_loss.is_none() {
+    match node.storage.opened.0.path.is_some() && super::measured(node).pool_loss.is_none() {
         true => by_failover(node),
         false => beyond_present_files(node, config).max(by_failover(node)),
     }
@@ -38,7 +37,7 @@ fn by_failover(node: &Node) -> Loss {
         let has_replica = topology
             .nodes()
             .any(|(_, other)| other.primary == Some(topology.myself()));
-        has_replica && !(lossless::gate(cluster).is_on() && covers_all_clients(node))
+        has_replica && !(cluster.gate().is_on() && covers_all_clients(node))
     });
     if may_lose {
         Loss::LastWrites
@@ -52,14 +51,14 @@ pub(super) fn covers_all_clients(node: &Node) -> bool {
 }
 
 fn by_power_cut_now(node: &Node, config: &Config) -> Loss {
-    match node.opened.0.medium {
+    match node.storage.opened.0.medium {
         MediumKind::Dax => Loss::Nothing,
         _ => beyond_present_files(node, config),
     }
 }
 
 fn beyond_present_files(node: &Node, config: &Config) -> Loss {
-    let log = &node.append_log;
+    let log = &node.files.append_log;
     if log.is_file_missing() || log.figures().mode == Mode::First {
         Loss::Everything
     } else if log.is_failing() {
@@ -71,7 +70,7 @@ fn beyond_present_files(node: &Node, config: &Config) -> Loss {
 
 /// Returns the writes that a power cut would lose. It looks only at the configuration, and not at the state of the files.
 pub(super) fn by_power_cut(node: &Node, config: &Config) -> Loss {
-    match node.opened.0.medium {
+    match node.storage.opened.0.medium {
         MediumKind::Dax => Loss::Nothing,
         _ => beyond_files(config),
     }
@@ -90,7 +89,7 @@ fn beyond_files(config: &Config) -> Loss {
 }
 
 fn by_lost_machine(node: &Node) -> Loss {
-    if covers_all_clients(node) && node.services().measured.forecast().has_synchronous_replica {
+    if covers_all_clients(node) && node.stats.measured.forecast().has_synchronous_replica {
         Loss::Nothing
     } else if complete_copies(node).is_empty() {
         Loss::Everything

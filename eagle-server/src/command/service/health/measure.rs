@@ -42,34 +42,31 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
         ancestry::note_shard(node);
         if let Some(cluster) = &node.cluster {
             let can_write = crate::command::service::step_down::can_write(node);
-            eagle_cluster::lossless::gate(cluster).set_cannot_write(!can_write);
+            cluster.gate().set_cannot_write(!can_write);
         }
         if measured_at.elapsed() < PERIOD {
             continue;
         }
         measured_at = Instant::now();
         let written = process::written_bytes();
-        node.paging.written_bytes.store(written, Ordering::Relaxed);
+        node.storage
+            .paging
+            .written_bytes
+            .store(written, Ordering::Relaxed);
         measure_anew(node);
         foreign_keys::measure(node);
         cpu.renew(node);
         if let Err(Errno::MFILE | Errno::NFILE) = eventfd(0, EventfdFlags::CLOEXEC) {
-            node.services()
-                .measured
-                .descriptor_shortage()
-                .note(steady_ms());
+            node.stats.measured.descriptor_shortage().note(steady_ms());
         }
         if let Some(cluster) = &node.cluster {
             super::failover::measure(node, cluster, &mut users);
             let unclaimed = cluster.look(|state| state.unclaimed_slots());
-            node.services()
-                .measured
-                .unclaimed_slots()
-                .observe(&unclaimed);
-            let compares = node.is_serving.load(Ordering::Acquire)
+            node.stats.measured.unclaimed_slots().observe(&unclaimed);
+            let compares = node.process.is_serving.load(Ordering::Acquire)
                 && cluster.look(ClusterState::withholds_data);
-            node.services().measured.set_compares_data(compares);
-            let flag = &node.health.is_catching_up;
+            node.stats.measured.set_compares_data(compares);
+            let flag = &node.stats.health.is_catching_up;
             flag.store(
                 cluster.look(ClusterState::is_catching_up),
                 Ordering::Relaxed,
@@ -93,7 +90,7 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
 /// Replaces the last measurement. This may wait for a disk.
 pub(crate) fn measure_anew(node: &Node) {
     let measured = measure(node);
-    *node.health.measured.lock() = Some(measured);
+    *node.stats.health.measured.lock() = Some(measured);
     kept_copy::forget_removed(node);
     leftovers::measure(node);
     if let Some(pool) = node.repair().beside_ahead.get() {
@@ -104,7 +101,7 @@ pub(crate) fn measure_anew(node: &Node) {
 
 /// The last measurement. A server has one from its start; for any other node the caller makes one.
 pub fn measured(node: &Node) -> Measured {
-    let last = node.health.measured.lock().clone();
+    let last = node.stats.health.measured.lock().clone();
     last.unwrap_or_else(|| measure(node))
 }
 
@@ -112,19 +109,19 @@ fn measure(node: &Node) -> Measured {
     let config = node.config.snapshot();
     let (dir, persistence) = (Path::new(&config.process.dir), &config.persistence);
     let snapshot = dir.join(&persistence.dbfilename).metadata().ok();
-    let log = node.append_log.figures();
+    let log = node.files.append_log.figures();
     let (saves, logs) = (!persistence.save.is_empty(), log.mode != Mode::Off);
     let snapshot_bytes = snapshot
         .as_ref()
         .filter(|_| saves)
         .map_or(0, |file| file.len());
-    let pool = node.opened.0.path.as_ref();
+    let pool = node.storage.opened.0.path.as_ref();
     let pool_stat = pool.and_then(|pool| stat_of(pool.parent()?));
     let files_stat = (saves || logs).then(|| stat_of(dir)).flatten();
     let shortage = [("'dir'", &files_stat), ("the pool", &pool_stat)]
         .into_iter()
         .find_map(|(name, stat)| Some((name, few_inodes(stat.as_ref()?)?)));
-    node.services().measured.set_inode_shortage(shortage);
+    node.stats.measured.set_inode_shortage(shortage);
     let pool_disk = pool_stat.as_ref().and_then(space);
     let pool_bytes_max = match pool {
         Some(pool) => pool.metadata().ok().zip(pool_disk).map(|(file, disk)| {

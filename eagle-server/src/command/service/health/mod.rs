@@ -85,7 +85,7 @@ const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
 /// What is wrong with `node` now.
 pub(crate) fn examine(node: &Node) -> Judgement {
     let now_ms = steady_ms();
-    let findings = match node.is_serving.load(Ordering::Acquire) {
+    let findings = match node.process.is_serving.load(Ordering::Acquire) {
         false => vec![not_serving(Some(node))],
         true => {
             let case = Case {
@@ -97,12 +97,12 @@ pub(crate) fn examine(node: &Node) -> Judgement {
             CHECKS.iter().filter_map(|check| check(&case)).collect()
         }
     };
-    Judgement::of(&node.health, findings, unix_ms() / 1000)
+    Judgement::of(&node.stats.health, findings, unix_ms() / 1000)
 }
 
 /// The only finding until clients are served. There is no node while the pool is being opened.
 pub(crate) fn not_serving(node: Option<&Node>) -> Finding {
-    let detail = match node.and_then(|node| node.loading.current()) {
+    let detail = match node.and_then(|node| node.files.loading.current()) {
         Some(progress) => format!("It has loaded {:.0} % of its files.", progress.percent()),
         None => "It does not serve clients yet.".to_owned(),
     };
@@ -111,13 +111,13 @@ pub(crate) fn not_serving(node: Option<&Node>) -> Finding {
 
 fn ending(case: &Case<'_>) -> Option<Finding> {
     let detail = "It is shutting down, and accepts no more writes.";
-    let is_ending = case.node.shutdown.is_scheduled();
+    let is_ending = case.node.process.shutdown.is_scheduled();
     is_ending.then(|| Finding::warning(Reason::ShuttingDown, detail).sending_away(true))
 }
 
 fn loading(case: &Case<'_>) -> Option<Finding> {
     let detail = "Commands are refused with LOADING until it is done.";
-    let is_loading = case.node.loading.is_shown();
+    let is_loading = case.node.files.loading.is_shown();
     is_loading.then(|| Finding::warning(Reason::Loading, detail).sending_away(true))
 }
 
@@ -128,7 +128,7 @@ fn script(case: &Case<'_>) -> Option<Finding> {
 }
 
 fn snapshots(case: &Case<'_>) -> Option<Finding> {
-    if !case.node.saving.has_failed() {
+    if !case.node.files.saving.has_failed() {
         return None;
     }
     let persistence = &case.config.persistence;
@@ -143,7 +143,7 @@ fn snapshots(case: &Case<'_>) -> Option<Finding> {
 }
 
 fn append_log(case: &Case<'_>) -> Option<Finding> {
-    let log = &case.node.append_log;
+    let log = &case.node.files.append_log;
     if let Some(error) = log.failure() {
         let detail = format!("Writes are refused with MISCONF: {error}.");
         return Some(Finding::critical(Reason::AofFailing, detail));
@@ -166,7 +166,7 @@ fn append_log(case: &Case<'_>) -> Option<Finding> {
                 .exists()
     };
     let has_failed = persistence.appendonly && figures.past.has_failed && is_needed();
-    if has_failed && case.node.pause.awaits_base() {
+    if has_failed && case.node.clients.pause.awaits_base() {
         return Some(Finding::critical(
             Reason::AofFailing,
             format!("{detail} Writes wait for one that succeeds."),
@@ -194,7 +194,12 @@ fn damage(case: &Case<'_>) -> Option<Finding> {
 fn pool_file(case: &Case<'_>) -> Option<Finding> {
     /// For so long a failed read is shown.
     const READ_ERROR_MS: u64 = 60_000;
-    let read_failed_at_ms = case.node.paging.read_failed_at_ms.load(Ordering::Relaxed);
+    let read_failed_at_ms = case
+        .node
+        .storage
+        .paging
+        .read_failed_at_ms
+        .load(Ordering::Relaxed);
     let detail = if let Some(error) = super::pool_file::write_error(case.node) {
         format!(
             "Writes are refused with MISCONF until the disk takes the pages that it has failed to write ({error}). Do not \
@@ -214,15 +219,16 @@ fn pool_file(case: &Case<'_>) -> Option<Finding> {
 fn clients(case: &Case<'_>) -> Option<Finding> {
     let refused_ago_s = descriptors::refused_at_ms().abs_diff(case.now_ms) / 1000;
     if refused_ago_s <= Refusals::RECENT_S
-        || (case.node.services().measured.descriptor_shortage()).are_recent(case.now_ms)
+        || (case.node.stats.measured.descriptor_shortage()).are_recent(case.now_ms)
     {
         let detail = "New connections wait or are refused, and forwarded commands may fail, as the server can open no more files. \
                       Raise 'ulimit -n'.";
         return Some(Finding::critical(Reason::MaxclientsNear, detail));
     }
-    let count = (case.node.clients.len()).saturating_sub(case.node.clients.uncounted()) as u64;
+    let count = (case.node.clients.registry.len())
+        .saturating_sub(case.node.clients.registry.uncounted()) as u64;
     // `maxclients` applies to the sentinel port and to the data ports separately. So check whichever has more clients.
-    let (count, port) = match case.node.services().measured.sentinel_port_clients() {
+    let (count, port) = match case.node.stats.measured.sentinel_port_clients() {
         more if more > count => (more, " to the sentinel's port"),
         _ => (count, ""),
     };
@@ -247,7 +253,7 @@ fn foreign_nodes(case: &Case<'_>) -> Option<Finding> {
 /// A node that forwards for a namespace switches to the client's user, which only an unrestricted user may do. This check assumes that the
 /// other nodes have the same users as this one.
 fn restricted_login(case: &Case<'_>) -> Option<Finding> {
-    let (config, acl) = (case.config, &case.node.acl);
+    let (config, acl) = (case.config, &case.node.clients.acl);
     if case.node.cluster.is_none() || config.cluster.user_namespaces.is_empty() {
         return None;
     }
@@ -262,7 +268,7 @@ fn restricted_login(case: &Case<'_>) -> Option<Finding> {
 }
 
 fn differences(case: &Case<'_>) -> Option<Finding> {
-    let mut detail = case.node.services().measured.differences();
+    let mut detail = case.node.stats.measured.differences();
     if let Some(outdated) = cluster::outdated(case) {
         detail = format!("{outdated} {detail}").trim_end().to_owned();
     }
@@ -270,13 +276,17 @@ fn differences(case: &Case<'_>) -> Option<Finding> {
 }
 
 fn pause(case: &Case<'_>) -> Option<Finding> {
-    if case.node.pause.awaits_base() {
+    if case.node.clients.pause.awaits_base() {
         let detail = "Writes wait until the append-only files of this new primary are complete. To accept them at the risk of a \
                       power cut, set appendfsync everysec.";
         return Some(Finding::warning(Reason::Paused, detail));
     }
     let detail = "Commands wait because of CLIENT PAUSE.";
-    let is_paused = case.node.pause.is_asked_by(PausedBy::Client, case.now_ms);
+    let is_paused = case
+        .node
+        .clients
+        .pause
+        .is_asked_by(PausedBy::Client, case.now_ms);
     is_paused.then(|| Finding::warning(Reason::Paused, detail))
 }
 

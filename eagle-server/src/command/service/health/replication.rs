@@ -15,7 +15,7 @@ const BEHIND_BYTES: u64 = 64 << 20;
 const BEHIND_S: u64 = 10;
 
 pub(super) fn primary(case: &Case<'_>) -> Option<Finding> {
-    let link = case.node.following.link()?;
+    let link = case.node.replication.following.link()?;
     let replication = &case.config.replication;
     let primary = format!("{}:{}", link.primary.host, link.primary.port);
     if link.is_up() {
@@ -71,7 +71,7 @@ fn is_server(replica: &Replica) -> bool {
 
 /// Returns the replicas that are online and have all data. It omits a replica to which some data could not be sent.
 pub(crate) fn complete_copies(node: &Node) -> Vec<Arc<Replica>> {
-    let mut replicas = node.replicas.all();
+    let mut replicas = node.replication.replicas.all();
     replicas.retain(|replica| {
         let lacks_nothing =
             (replica.account.as_ref()).is_none_or(|account| account.omissions().is_empty());
@@ -82,13 +82,13 @@ pub(crate) fn complete_copies(node: &Node) -> Vec<Arc<Replica>> {
 
 pub(super) fn lost(case: &Case<'_>) -> Option<Finding> {
     let node = case.node;
-    let mut known = node.health.replicas.lock();
+    let mut known = node.stats.health.replicas.lock();
     // A cluster knows its replicas without this.
-    if node.cluster.is_some() || node.following.is_replica() {
+    if node.cluster.is_some() || node.replication.following.is_replica() {
         known.forget();
         return None;
     }
-    let replicas = node.replicas.all().into_iter();
+    let replicas = node.replication.replicas.all().into_iter();
     let online = replicas.filter(|replica| is_server(replica) && replica.phase() == Phase::Online);
     let names = known.follow(
         online.map(|replica| replica.name()).collect(),
@@ -105,7 +105,8 @@ pub(super) fn lost(case: &Case<'_>) -> Option<Finding> {
 
 /// This node, if it has left out a write of its primary.
 fn incomplete(case: &Case<'_>) -> Option<Finding> {
-    if !case.node.following.is_replica() || !History::is_incomplete(&case.node.keyspace) {
+    if !case.node.replication.following.is_replica() || !History::is_incomplete(&case.node.keyspace)
+    {
         return None;
     }
     let remedy = match case.config.replication.replica_skip_unknown_commands {
@@ -128,7 +129,12 @@ fn incomplete(case: &Case<'_>) -> Option<Finding> {
 /// This node, if lossless failover would not elect it.
 fn catching_up(case: &Case<'_>) -> Option<Finding> {
     let detail = "This replica is not synchronous, so it cannot be elected.";
-    let is_behind = case.node.health.is_catching_up.load(Ordering::Relaxed)
+    let is_behind = case
+        .node
+        .stats
+        .health
+        .is_catching_up
+        .load(Ordering::Relaxed)
         && cluster::has_living_primary(case);
     is_behind.then(|| Finding::warning(Reason::ReplicaBehind, detail).sending_away(true))
 }
@@ -140,7 +146,7 @@ pub(super) fn behind(case: &Case<'_>) -> Option<Finding> {
 
 fn replicas_behind(case: &Case<'_>) -> Option<Finding> {
     let written = case.node.keyspace.ring_head();
-    let replicas = case.node.replicas.all();
+    let replicas = case.node.replication.replicas.all();
     let servers = replicas.iter().filter(|replica| is_server(replica));
     let behind = servers.filter_map(|replica| {
         let bytes = written.saturating_sub(replica.acked());

@@ -32,9 +32,9 @@ pub fn pool_room(node: &Node, measured: &Measured) -> PoolRoom {
     PoolRoom {
         used: usage.used,
         limit: medium.unwrap_or(usage.capacity).max(usage.used),
-        bound: match node.opened.0.path {
+        bound: match node.storage.opened.0.path {
             _ if medium.is_none() && node.config.load().pool.pool_size != 0 => "pool-size",
-            Some(_) if node.services().shm_pool.get().is_some() => "the size of /dev/shm",
+            Some(_) if node.storage.shm_pool.get().is_some() => "the size of /dev/shm",
             Some(_) => "its disk",
             None => "the machine's memory",
         },
@@ -43,7 +43,7 @@ pub fn pool_room(node: &Node, measured: &Measured) -> PoolRoom {
 
 pub(super) fn pool(case: &Case<'_>) -> Option<Finding> {
     let room = pool_room(case.node, &case.measured);
-    if case.node.health.pool_refusals.are_recent(case.now_ms) {
+    if case.node.stats.health.pool_refusals.are_recent(case.now_ms) {
         let detail = format!(
             "Writes are refused with OOM: it holds {}, and {} leaves no room for more.",
             size(room.used),
@@ -66,7 +66,7 @@ pub(super) fn pool(case: &Case<'_>) -> Option<Finding> {
 
 pub(super) fn disk(case: &Case<'_>) -> Option<Finding> {
     let found = disk_shortage(case)?;
-    let hint = leftovers::hint(&case.node.services().files.leftovers());
+    let hint = leftovers::hint(&case.node.files.leftovers());
     Some(Finding::new(
         found.reason,
         found.level,
@@ -94,7 +94,7 @@ fn disk_shortage(case: &Case<'_>) -> Option<Finding> {
     } else if let Some(disk) = measured.files_disk.filter(is_low) {
         format!("The disk of 'dir' {}.", has(disk))
     } else {
-        let (disk, free) = case.node.services().measured.inode_shortage()?;
+        let (disk, free) = case.node.stats.measured.inode_shortage()?;
         format!("The disk of {disk} has {free} free inodes, and each new file needs one.")
     };
     Some(Finding::warning(Reason::DiskNearlyFull, detail))
@@ -124,7 +124,7 @@ pub(super) fn maxmemory(case: &Case<'_>) -> Option<Finding> {
         size(used),
         size(max)
     );
-    if (used > max && !evicts) || node.health.maxmemory_refusals.are_recent(case.now_ms) {
+    if (used > max && !evicts) || node.stats.health.maxmemory_refusals.are_recent(case.now_ms) {
         let detail = format!("Writes are refused with OOM: {figures}");
         return Some(Finding::critical(Reason::MaxmemoryReached, detail));
     }

@@ -24,7 +24,7 @@ pub(super) struct Users(Vec<(Arc<User>, u64)>);
 impl Users {
     fn digest(&mut self, node: &Node) -> u64 {
         let mut before = std::mem::take(&mut self.0).into_iter();
-        for identity in node.acl.all() {
+        for identity in node.clients.acl.all() {
             let user = Arc::clone(&identity.user());
             let same = before.next().filter(|(known, _)| Arc::ptr_eq(known, &user));
             let digest =
@@ -92,15 +92,21 @@ fn could_replicate_itself(node: &Node, config: &Config) -> bool {
         &config.replication.masteruser,
         &config.replication.masterauth,
     );
-    let default = node.acl.default_user();
+    let default = node.clients.acl.default_user();
     let identity = match (name.is_empty(), password.is_empty()) {
         _ if logs_in_by_certificate(config) => return true,
         (_, true) => Some(default.clone())
             .filter(|_| default.user().is_nopass() && default.user().is_enabled()),
         // AUTH with a password but no user name fails if the default user has `nopass`.
         (true, false) if default.user().is_nopass() => None,
-        (true, false) => node.acl.authenticate(default.name(), password.as_bytes()),
-        (false, false) => node.acl.authenticate(name.as_bytes(), password.as_bytes()),
+        (true, false) => node
+            .clients
+            .acl
+            .authenticate(default.name(), password.as_bytes()),
+        (false, false) => node
+            .clients
+            .acl
+            .authenticate(name.as_bytes(), password.as_bytes()),
     };
     let requests: [&[&[u8]]; 2] = [&[b"psync", b"?", b"-1"], &[b"replconf"]];
     identity.is_some_and(|identity| {

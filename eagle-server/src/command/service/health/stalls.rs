@@ -9,6 +9,8 @@ use eagle_base::process::threads;
 use eagle_base::progress;
 use eagle_core::pmem::MediumKind;
 use eagle_metrics::health::{Finding, Reason, Refusals, listed};
+use procfs::FromRead;
+use procfs::process::Stat;
 use rand::seq::IndexedRandom;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -51,7 +53,7 @@ pub(super) fn jobs(_: &Case<'_>) -> Option<Finding> {
 }
 
 pub(super) fn disk(case: &Case<'_>) -> Option<Finding> {
-    let waits = case.node.services().measured.disk_waits();
+    let waits = case.node.stats.measured.disk_waits();
     (waits >= WAITS_MIN).then(|| {
         let detail = format!(
             "Workers wait for it {} % of the time. A pool with 'pool-path shm:eagle.pool' is not written back.",
@@ -63,7 +65,7 @@ pub(super) fn disk(case: &Case<'_>) -> Option<Finding> {
 
 /// Counts the samples in which workers wait for the pool's disk, until `stop` is set and the thread is unparked.
 pub(crate) fn sample_disk_waits(node: &Node, stop: &AtomicBool) {
-    if node.opened.0.medium != MediumKind::File {
+    if node.storage.opened.0.medium != MediumKind::File {
         return;
     }
     // A bit for each of the last samples.
@@ -73,10 +75,8 @@ pub(crate) fn sample_disk_waits(node: &Node, stop: &AtomicBool) {
         // A paged pool is meant to wait for its disk, and cannot be in shared memory.
         let waits = !node.keyspace.is_paging() && (is_worker_waiting(node) || is_job_waiting(node));
         samples = samples << 1 | u128::from(waits);
-        node.services()
-            .measured
-            .set_disk_waits(samples.count_ones());
-        let now_written = node.paging.written_bytes.load(Relaxed);
+        node.stats.measured.set_disk_waits(samples.count_ones());
+        let now_written = node.storage.paging.written_bytes.load(Relaxed);
         if now_written != written {
             (written, wrote_at) = (now_written, Instant::now());
         }
@@ -89,7 +89,7 @@ pub(crate) fn sample_disk_waits(node: &Node, stop: &AtomicBool) {
 }
 
 fn is_worker_waiting(node: &Node) -> bool {
-    let ids = node.services().measured.worker_ids();
+    let ids = node.stats.measured.worker_ids();
     ids.split_first().is_some_and(|(first, others)| {
         let others = others.sample(&mut rand::rng(), OTHERS_SAMPLED);
         others.chain([first]).any(|id| waits_for_disk(*id))
@@ -114,8 +114,5 @@ fn all_threads() -> impl Iterator<Item = i32> {
 }
 
 fn waits_for_disk(thread: i32) -> bool {
-    let stat =
-        std::fs::read_to_string(format!("/proc/self/task/{thread}/stat")).unwrap_or_default();
-    stat.rsplit_once(") ")
-        .is_some_and(|(_, state)| state.starts_with('D'))
+    Stat::from_file(format!("/proc/self/task/{thread}/stat")).is_ok_and(|stat| stat.state == 'D')
 }

@@ -305,7 +305,7 @@ impl<'a> Attempt<'a> {
 
     /// Takes the changes from the log ring, sends, and listens. Returns whether the socket took anything.
     fn exchange(&mut self) -> Result<bool, Failure> {
-        if self.job.is_over() || self.node.shutdown.is_requested() {
+        if self.job.is_over() || self.node.process.shutdown.is_requested() {
             return Err(Failure::Stopped);
         }
         self.exchanged_at = Instant::now();

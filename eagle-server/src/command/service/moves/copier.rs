@@ -370,8 +370,8 @@ impl Large {
                     return write_whole(view, db, &entry, true, out).map(|()| true);
                 }
                 self.starts += 1;
-                if self.starts > FREE_STARTS && !node.slots_in_transfer.any_of(&[self.slot]) {
-                    self.hold = Some(node.slots_in_transfer.hold(&[self.slot]));
+                if self.starts > FREE_STARTS && !node.peers.slots_in_transfer.any_of(&[self.slot]) {
+                    self.hold = Some(node.peers.slots_in_transfer.hold(&[self.slot]));
                 }
                 request(out.of(db), &[b"UNLINK", key]);
                 (types::of(&entry).pieces)()

@@ -21,7 +21,7 @@ const QUESTION_PERIOD: Duration = Duration::from_millis(200);
 /// Works on the job until it has ended, or the server shuts down.
 pub(super) fn run(node: &Node, cluster: &Arc<Cluster>, job: &Job) {
     let (mut attempts, mut reached_at) = (0, Instant::now());
-    while !job.is_over() && !node.shutdown.is_requested() {
+    while !job.is_over() && !node.process.shutdown.is_requested() {
         let outcome = match job.phase() {
             Phase::Granted => settle(node, cluster, job, None),
             _ if !cluster.topology().is_ok() => {
@@ -127,7 +127,7 @@ fn settle(
             // Writers are redirected to the target, and wait there until its claim is confirmed.
             pause::end(node, cluster, job, &mut turn);
         }
-        if node.shutdown.is_requested() {
+        if node.process.shutdown.is_requested() {
             return Err(Failure::Stopped);
         }
         let is_over = began.elapsed() > handover_time_max(node) || job.is_unwanted.load(Relaxed);

@@ -8,7 +8,7 @@ use eagle_cluster::moves::{Job, Move, Phase, Stage};
 
 /// Asks until the source has agreed or refused, or the job is ended.
 pub(super) fn run(node: &Node, job: &Job) {
-    while job.phase() == Phase::Connecting && !node.shutdown.is_requested() {
+    while job.phase() == Phase::Connecting && !node.process.shutdown.is_requested() {
         match take_functions(node, job).and_then(|()| ask(node, job)) {
             Ok(()) | Err(Failure::Stopped) => return,
             Err(Failure::Lasting(why)) => drop(job.fail(&why)),

@@ -80,7 +80,7 @@ fn claim(node: &Arc<Node>, cluster: &Arc<Cluster>, job: &Job) -> Result<(), Fail
 /// Sends `CLUSTER SYNCSLOTS word` to the source, if it is still connected.
 fn say(node: &Node, job: &Job, word: &str) {
     let client = job.status().client;
-    if let Some(client) = client.and_then(|id| node.clients.find(id)) {
+    if let Some(client) = client.and_then(|id| node.clients.registry.find(id)) {
         let mut message = Vec::new();
         request(&mut message, &[b"CLUSTER", b"SYNCSLOTS", word.as_bytes()]);
         node.send(&client, message.into());

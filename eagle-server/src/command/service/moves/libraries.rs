@@ -4,7 +4,8 @@
 use super::link::Link;
 use super::{Cause, Failure};
 use crate::command::notify::end::commit;
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
+use eagle_base::clock::unix_ms;
 use eagle_cluster::moves::Job;
 use eagle_core::resp::Reply;
 use eagle_core::store::Access;
@@ -55,7 +56,7 @@ fn load(node: &Node, job: &Job, codes: &[&[u8]]) -> Result<(), Failure> {
     if job.is_over() {
         return Err(Failure::Stopped);
     }
-    if node.following.is_replica() || node.holds_own_writes() {
+    if node.replication.following.is_replica() || node.holds_own_writes() {
         return Err(Failure::Passing(
             Cause::Other,
             "This node takes no writes now".into(),

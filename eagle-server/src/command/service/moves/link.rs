@@ -42,7 +42,7 @@ pub(super) struct Link<'a> {
 impl Drop for Link<'_> {
     fn drop(&mut self) {
         if let Some(client) = &self.listed {
-            self.node.clients.remove(client.id);
+            self.node.clients.registry.remove(client.id);
         }
     }
 }
@@ -61,7 +61,7 @@ impl<'a> Link<'a> {
     fn connect(node: &'a Node, job: &'a Job, is_in_haste: bool) -> Result<Link<'a>, Failure> {
         let login = node.login();
         // Valkey encrypts moves if `tls-replication` is set. Here `tls-cluster` alone does it too.
-        let connector = node.tls.replication_connector();
+        let connector = node.process.tls.replication_connector();
         let connector = connector.as_ref().or(login.connector.as_ref());
         let connect = || {
             let address = address_of(node, job, connector.is_some());
@@ -92,7 +92,7 @@ impl<'a> Link<'a> {
 
     /// Shows the connection in CLIENT LIST, with the flag `E`. CLIENT KILL then breaks it.
     pub fn list_as_export(&mut self) -> Result<(), Failure> {
-        let (socket, clients) = (self.client.socket(), &self.node.clients);
+        let (socket, clients) = (self.client.socket(), &self.node.clients.registry);
         let ends = socket
             .peer_addr()
             .and_then(|peer| Ok((peer, socket.local_addr()?)));
@@ -106,7 +106,7 @@ impl<'a> Link<'a> {
             steady_ms(),
         );
         client.sends_slots.store(true, Relaxed);
-        client.set_user(&self.node.acl.primary());
+        client.set_user(&self.node.clients.acl.primary());
         clients.insert(self.listed.insert(Arc::new(client)).clone(), usize::MAX);
         Ok(())
     }
@@ -130,7 +130,7 @@ impl<'a> Link<'a> {
                 Some(reply) => return Ok(reply),
                 None => std::thread::sleep(LOOK),
             }
-            if self.job.is_over() || self.node.shutdown.is_requested() {
+            if self.job.is_over() || self.node.process.shutdown.is_requested() {
                 return Err(Failure::Stopped);
             }
             if began.elapsed() >= timeout {

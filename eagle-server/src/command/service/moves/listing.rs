@@ -48,12 +48,12 @@ impl Listing {
         }
         let of_role = |role| active.iter().filter(move |job| job.role == role);
         self.followed = of_role(Role::Replica).cloned().collect();
-        let is_primary = primary.is_none() && !node.following.is_replica();
-        if !is_primary || node.replicas.is_empty() && self.told.is_empty() {
+        let is_primary = primary.is_none() && !node.replication.following.is_replica();
+        if !is_primary || node.replication.replicas.is_empty() && self.told.is_empty() {
             return self.told.clear();
         }
         // While writes are paused, the stream must not grow.
-        if node.dialect().replicas_list_imports && node.pause.present().is_none() {
+        if node.dialect().replicas_list_imports && node.clients.pause.present().is_none() {
             self.tell(node, of_role(Role::Target), now_ms);
         }
     }

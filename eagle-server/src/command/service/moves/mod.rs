@@ -96,7 +96,7 @@ fn wait_until(
     mut is_done: impl FnMut() -> Result<bool, Failure>,
 ) -> Result<(), Failure> {
     let began = Instant::now();
-    while !job.is_over() && !node.shutdown.is_requested() {
+    while !job.is_over() && !node.process.shutdown.is_requested() {
         if is_done()? {
             return Ok(());
         }

@@ -46,14 +46,19 @@ impl Repeated {
     /// Sends the open slots if there is a new replica, and changes of the slots that were sent before.
     pub fn renew(&mut self, node: &Node, cluster: &Cluster) {
         // During a failover the stream must not grow, as its length has been announced.
-        if !shares_open_slots(node) || node.pause.is_asked_by(PausedBy::Failover, steady_ms()) {
+        if !shares_open_slots(node)
+            || node
+                .clients
+                .pause
+                .is_asked_by(PausedBy::Failover, steady_ms())
+        {
             return;
         }
-        if node.following.is_replica() || cluster.topology().my_primary().is_some() {
+        if node.replication.following.is_replica() || cluster.topology().my_primary().is_some() {
             *self = Repeated::default();
             return;
         }
-        let replicas = node.replicas.all();
+        let replicas = node.replication.replicas.all();
         let online = replicas
             .iter()
             .filter(|one| one.phase() == Phase::Online && one.takes_set_slot());

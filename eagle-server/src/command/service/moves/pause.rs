@@ -19,10 +19,10 @@ pub(super) fn begin(node: &Node, cluster: &Cluster, job: &Job, turn: &mut Turn) 
     else {
         return false;
     };
-    if node.slots_in_transfer.any_of(&slots) {
+    if node.peers.slots_in_transfer.any_of(&slots) {
         return false;
     }
-    *job.pause.lock() = Some(node.slots_in_transfer.hold(&slots));
+    *job.pause.lock() = Some(node.peers.slots_in_transfer.hold(&slots));
     cluster.jobs.paused.lock().union_with(&job.slots);
     true
 }
@@ -56,7 +56,7 @@ pub(super) fn end(node: &Node, cluster: &Cluster, job: &Job, turn: &mut Turn) ->
 /// before they began.
 #[inline]
 pub(in crate::command) fn paused_slot(node: &Node, call: &Request<'_>) -> Option<u16> {
-    if !node.slots_in_transfer.any() || !call.has(Flags::WRITE) {
+    if !node.peers.slots_in_transfer.any() || !call.has(Flags::WRITE) {
         return None;
     }
     let paused = node.cluster.as_ref()?.jobs.paused.lock();

@@ -39,7 +39,7 @@ pub(super) fn announce_anew(node: &Node, cluster: &Cluster, known: &mut Vec<u64>
     let Some(copies) = &*announced else {
         return;
     };
-    let replicas = node.replicas.all();
+    let replicas = node.replication.replicas.all();
     let online = replicas.iter().filter(|one| one.phase() == Phase::Online);
     let online: Vec<u64> = online.map(|replica| replica.client.id).collect();
     if online.iter().all(|id| known.contains(id)) || tell(node, cluster, copies) {
@@ -49,7 +49,11 @@ pub(super) fn announce_anew(node: &Node, cluster: &Cluster, known: &mut Vec<u64>
 
 fn tell(node: &Node, cluster: &Cluster, copies: &SlotSet) -> bool {
     // During a failover the stream must not grow, as its length has been announced.
-    if node.pause.is_asked_by(PausedBy::Failover, steady_ms()) {
+    if node
+        .clients
+        .pause
+        .is_asked_by(PausedBy::Failover, steady_ms())
+    {
         return false;
     }
     let topology = cluster.topology();
@@ -64,7 +68,7 @@ fn tell(node: &Node, cluster: &Cluster, copies: &SlotSet) -> bool {
 
 /// Takes the news from the argument of a PING, if that comes from this node's primary.
 pub(in crate::command) fn hear_ping(node: &Node, session: &Session, message: &[u8]) {
-    if session.origin() == Origin::Primary
+    if session.origin == Origin::Primary
         && let Some(cluster) = &node.cluster
         && let Ok(message) = str::from_utf8(message)
     {

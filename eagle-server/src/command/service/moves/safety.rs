@@ -8,7 +8,7 @@ use crate::command::service::replication::primary::ask_for_acks;
 use crate::command::service::saving::{self, SaveError};
 use crate::node::Node;
 use eagle_base::config::Config;
-use eagle_cluster::lossless::{self, Confirmation};
+use eagle_cluster::lossless::Confirmation;
 use eagle_cluster::moves::Job;
 use eagle_cluster::{Cluster, NodeFlags, Topology};
 use std::sync::Arc;
@@ -46,7 +46,7 @@ pub(super) fn secure(
     sync_append_log(node, job, head)?;
     await_replicas(node, cluster, job, head)?;
     // A synchronous replica that is marked as failed may still be elected.
-    let gate = lossless::gate(cluster);
+    let gate = cluster.gate();
     wait_until(node, job, || {
         Ok(gate.confirm(gate.ticket(), head, eagle_base::clock::steady_ms) == Confirmation::Given)
     })?;
@@ -56,7 +56,7 @@ pub(super) fn secure(
     }
     if part == Part::Keys && job.slots.iter().any(has_keys(&node.keyspace)) {
         save_snapshot(node, job)?;
-        let (replicas, began) = (&node.replicas, Instant::now());
+        let (replicas, began) = (&node.replication.replicas, Instant::now());
         wait_until(node, job, || {
             let is_synced = replicas.count_synced(head) >= replicas.count_synced(0);
             Ok(is_synced || began.elapsed() >= REPLICA_SYNC_WAIT_MAX)
@@ -66,7 +66,7 @@ pub(super) fn secure(
 }
 
 fn sync_append_log(node: &Node, job: &Job, head: u64) -> Result<(), Failure> {
-    let log = &node.append_log;
+    let log = &node.files.append_log;
     wait_until(node, job, || {
         if let Some(error) = log.failure() {
             return Err(Failure::Lasting(format!(
@@ -84,7 +84,7 @@ fn sync_append_log(node: &Node, job: &Job, head: u64) -> Result<(), Failure> {
 /// Any replica may be elected, so each must have the keys. One that has failed is excused if another has them, as that one
 /// goes first in an election.
 fn await_replicas(node: &Node, cluster: &Cluster, job: &Job, head: u64) -> Result<(), Failure> {
-    let (replicas, mut connected_at) = (&node.replicas, Instant::now());
+    let (replicas, mut connected_at) = (&node.replication.replicas, Instant::now());
     let (mut known, mut is_told) = (replicas.len(), false);
     wait_until(node, job, || {
         let (needed, names) = replicas_needed(&cluster.topology());
@@ -125,7 +125,7 @@ fn replicas_needed(topology: &Topology) -> (usize, String) {
 
 /// Without an append-only file, only a snapshot keeps the keys over a power cut.
 fn save_snapshot(node: &Arc<Node>, job: &Job) -> Result<(), Failure> {
-    if node.append_log.is_on() || job.source_is_unsaved.load(Relaxed) {
+    if node.files.append_log.is_on() || job.source_is_unsaved.load(Relaxed) {
         return Ok(());
     }
     if node.config.load().persistence.save.is_empty() {
@@ -139,7 +139,7 @@ fn save_snapshot(node: &Arc<Node>, job: &Job) -> Result<(), Failure> {
         Failure::Lasting(format!("The target cannot write a snapshot: {why}"))
     };
     // A snapshot that has begun already may lack keys. Any later one has them, also one of another job.
-    let (saving, earlier) = (&node.saving, node.saving.current());
+    let (saving, earlier) = (&node.files.saving, node.files.saving.current());
     let is_earlier = |(progress, _): (Arc<_>, u64)| {
         (earlier.as_ref()).is_some_and(|(earlier, _)| Arc::ptr_eq(earlier, &progress))
     };

@@ -70,7 +70,7 @@ pub fn watch(node: &Arc<Node>, stop: &AtomicBool) {
         return;
     };
     // The start looks which slots have keys, and asks which of them are copies. None may be deleted in between.
-    while !node.is_serving.load(Ordering::Acquire) && progress::goes_on(stop) {
+    while !node.process.is_serving.load(Ordering::Acquire) && progress::goes_on(stop) {
         cluster.jobs.wait(PERIOD);
     }
     let mut threads: Vec<JoinHandle<()>> = Vec::new();
@@ -145,7 +145,7 @@ fn check(node: &Node, cluster: &Cluster, job: &Job) {
         job.break_off("Timed out after too long with no interaction");
     }
     let client = job.status().client.filter(|_| job.is_over());
-    if let Some(client) = client.and_then(|id| node.clients.find(id)) {
+    if let Some(client) = client.and_then(|id| node.clients.registry.find(id)) {
         client.kill();
     }
 }
@@ -175,7 +175,7 @@ fn tidy(node: &Node, cluster: &Arc<Cluster>, looks_at_all: bool) {
     let has_ended = cluster.act(|state, _| {
         let has_ended = end_in(state, cluster);
         // A replica that was just elected still applies the stream of its old primary.
-        if node.following.is_replica() != state.my_claim().0 {
+        if node.replication.following.is_replica() != state.my_claim().0 {
             state.drop_copies(has_keys(&node.keyspace));
         }
         has_ended

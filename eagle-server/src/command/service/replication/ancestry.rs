@@ -5,7 +5,7 @@
 
 use crate::command::service::saving;
 use crate::node::Node;
-use crate::node::services::AncestryFile;
+use crate::node::replication::AncestryFile;
 use crate::repl::ancestry::Ancestry;
 use crate::repl::{History, Link};
 use eagle_base::config::{Config, EvictionPolicy};
@@ -39,7 +39,7 @@ pub(in crate::command) fn is_pure_cache(config: &Config) -> bool {
 }
 
 fn own(node: &Node) -> Ancestry {
-    node.services().replication.ancestry().own.clone()
+    node.replication.ancestry().own.clone()
 }
 
 /// Reads the file that records where this node's data came from. Call this before the node becomes a primary or a replica.
@@ -50,7 +50,7 @@ pub(crate) fn restore(node: &Node) {
     let pool = u128::from_be_bytes(node.keyspace.pool_id());
     let mut own = saved.clone().unwrap_or_default();
     if saved.is_some() {
-        offset::keep_in(&node.append_log);
+        offset::keep_in(&node.files.append_log);
     } else {
         (own.family, own.must_keep) = (pool, path.exists());
         if own.must_keep {
@@ -59,8 +59,8 @@ pub(crate) fn restore(node: &Node) {
         }
     }
     own.is_reloaded |= std::mem::replace(&mut own.pool, pool) != pool;
-    node.history.learn(&own.position);
-    *node.services().replication.ancestry() = AncestryFile {
+    node.replication.history.learn(&own.position);
+    *node.replication.ancestry() = AncestryFile {
         own,
         saved,
         ..AncestryFile::default()
@@ -71,7 +71,7 @@ pub(crate) fn restore(node: &Node) {
 /// encoded in the node's new replication ID.
 pub(super) fn cause_of_promotion(node: &Node) -> Cause {
     note_caught_up(node);
-    node.services().replication.ancestry().caught_up_at = None;
+    node.replication.ancestry().caught_up_at = None;
     let cluster = node.cluster.as_ref();
     let by_rules = cluster.and_then(|cluster| cluster.look(ClusterState::promotion_cause));
     by_rules.unwrap_or(match own(node).is_reloaded {
@@ -84,7 +84,7 @@ pub(super) fn cause_of_promotion(node: &Node) -> Cause {
 /// partial synchronisation continues from the old files, and the lost writes are still on their way.
 fn note_caught_up(node: &Node) {
     let offset = node.keyspace.ring_head();
-    let mut state = node.services().replication.ancestry();
+    let mut state = node.replication.ancestry();
     if state.caught_up_at.take_if(|at| *at <= offset).is_some() {
         drop(state);
         change(node, |own| own.is_reloaded = false);
@@ -99,18 +99,18 @@ pub(crate) fn begin_new_pool(node: &Node, source: DataSource, is_restore: bool) 
     let cause = match source {
         // Do not record a loss of data for a replica. It gets its own replication ID only when it is promoted, and the cause is decided
         // then.
-        _ if node.following.is_replica() => Cause::Restart,
+        _ if node.replication.following.is_replica() => Cause::Restart,
         _ if is_restore => Cause::Restore,
         _ if node.is_replacing_pool() => Cause::Restart,
         DataSource::AppendOnlyFiles if has_all() => Cause::Lossless,
         _ => Cause::Loss,
     };
-    node.services().start.note_cause(cause);
-    (node.history).begin_after(&node.keyspace, Position::default(), cause);
+    node.files.start.note_cause(cause);
+    (node.replication.history).begin_after(&node.keyspace, Position::default(), cause);
 }
 
 pub(in crate::command) fn cause_of_start(node: &Node) -> Cause {
-    node.services().start.cause().unwrap_or(Cause::Restore)
+    node.files.start.cause().unwrap_or(Cause::Restore)
 }
 
 /// Records the replication position of the files that were loaded at startup. Returns that position together with the node's earlier
@@ -118,16 +118,16 @@ pub(in crate::command) fn cause_of_start(node: &Node) -> Cause {
 pub(in crate::command) fn note_loaded(node: &Node, position: Position) -> Position {
     let end = position.end();
     let position = position.with_history(&own(node).position).until(end);
-    node.services().start.note_loaded_position(&position);
+    node.files.start.note_loaded_position(&position);
     position
 }
 
 /// Returns the replication position that the data had at startup. The current offset may be higher, because the deletion of expired keys
 /// advances it.
 pub(crate) fn position_at_start(node: &Node, source: DataSource) -> Position {
-    let loaded = node.services().start.loaded_position().cloned();
+    let loaded = node.files.start.loaded_position().cloned();
     let position = match source {
-        DataSource::Pool => node.history.position(&node.keyspace),
+        DataSource::Pool => node.replication.history.position(&node.keyspace),
         _ => loaded.unwrap_or_default(),
     };
     plain(node, position)
@@ -146,7 +146,7 @@ fn plain(node: &Node, position: Position) -> Position {
 /// Describes this node's copy of the data, whether the node is a primary or a replica. Returns `None` while a replica loads new data,
 /// because the load may fail and leave the old data in place.
 pub(crate) fn report(node: &Node) -> Option<Report> {
-    if node.loading.is_shown() && node.following.is_replica() {
+    if node.files.loading.is_shown() && node.replication.following.is_replica() {
         return None;
     }
     // Take the lock of `repair` only if the pool is being replaced, which `is_replacing_pool` tells without a lock. Otherwise this could
@@ -155,7 +155,7 @@ pub(crate) fn report(node: &Node) -> Option<Report> {
     match can_go_back.flatten() {
         Some(can_go_back) => (!can_go_back).then_some(Report::UNREADABLE),
         None => Some(Report {
-            position: plain(node, node.history.position(&node.keyspace)),
+            position: plain(node, node.replication.history.position(&node.keyspace)),
             keys: (0..DATABASES_MAX as u8)
                 .map(|db| node.keyspace.len(db))
                 .sum(),
@@ -167,18 +167,18 @@ pub(crate) fn report(node: &Node) -> Option<Report> {
 /// Saves the node's replication IDs in the ancestry file (the record of where its data came from) if they have changed. Call this when the
 /// data is loaded, and then periodically.
 pub(crate) fn note_term(node: &Node) {
-    let is_loaded = node.is_serving.load(Acquire);
-    if !is_loaded || node.services().replication.ancestry().saved.is_none() || node.is_damaged() {
+    let is_loaded = node.process.is_serving.load(Acquire);
+    if !is_loaded || node.replication.ancestry().saved.is_none() || node.is_damaged() {
         return;
     }
     note_caught_up(node);
     let (position, saved) = (
-        node.history.at_last_term(&node.keyspace),
+        node.replication.history.at_last_term(&node.keyspace),
         own(node).position,
     );
     // If the data shares no replication ID with the saved ones, as after loading old files, do not overwrite the saved IDs yet. Overwrite
     // them only once this node serves clients as a primary, or has replaced its data.
-    let serves = || !node.following.is_replica() && !node.may_lack_writes();
+    let serves = || !node.replication.following.is_replica() && !node.may_lack_writes();
     if position == saved || position.has_lost_since(&saved).is_some() || serves() {
         change(node, |own| own.position = position);
     }
@@ -186,8 +186,8 @@ pub(crate) fn note_term(node: &Node) {
 
 /// Forgets where this node's data came from. Call this when the node has deleted its data and left its shard.
 pub(super) fn forget(node: &Node) {
-    (node.history).begin_after(&node.keyspace, Position::default(), Cause::Loss);
-    let mut state = node.services().replication.ancestry();
+    (node.replication.history).begin_after(&node.keyspace, Position::default(), Cause::Loss);
+    let mut state = node.replication.ancestry();
     state.own = Ancestry {
         family: rand::random(),
         pool: state.own.pool,
@@ -200,11 +200,11 @@ pub(super) fn forget(node: &Node) {
 /// Saves this node's replication IDs in the ancestry file (the record of where its data came from). Call this before an EagleDB replica
 /// gets data from this node.
 pub(in crate::command) fn note_replica(node: &Node) {
-    let position = node.history.at_last_term(&node.keyspace);
+    let position = node.replication.history.at_last_term(&node.keyspace);
     change(node, |own| {
         own.position = position;
         // A replica has made up for its loss only once it has caught up with its own primary.
-        own.is_reloaded &= node.following.is_replica();
+        own.is_reloaded &= node.replication.following.is_replica();
     });
 }
 
@@ -226,36 +226,40 @@ pub(super) fn note_not_kept(node: &Node) {
 }
 
 pub(super) fn is_not_kept(node: &Node) -> bool {
-    node.following.is_replica() && own(node).must_keep && !is_pure_cache(&node.config.load())
+    node.replication.following.is_replica()
+        && own(node).must_keep
+        && !is_pure_cache(&node.config.load())
 }
 
 /// Records whether this node has just lost its role as a serving primary. Call this when the cluster gives this node a new primary.
 pub(super) fn note_new_primary(node: &Node, was_replica: bool) {
-    let is_deposed = !was_replica && node.is_serving.load(Relaxed);
-    node.services().replication.set_deposed(is_deposed);
+    let is_deposed = !was_replica && node.process.is_serving.load(Relaxed);
+    node.replication.set_deposed(is_deposed);
 }
 
 /// Returns true if this node was a primary, and its new primary has taken its slots without migrating their keys.
 fn has_lost_slots(node: &Node) -> bool {
-    let is_deposed = node.services().replication.is_deposed();
+    let is_deposed = node.replication.is_deposed();
     let jobs = node.cluster.as_ref().map(|cluster| cluster.jobs.all());
     is_deposed && jobs.is_some_and(|it| it.iter().all(|job| Some(job.peer) != primary_id(node)))
 }
 
 /// Adopts the primary's record of where the data came from (its *ancestry*). Call this once this node has received the primary's data.
 pub(in crate::command) fn inherit(node: &Node, link: &Link, primary: Option<&Ancestry>) {
-    node.services().replication.set_deposed(false);
+    node.replication.set_deposed(false);
     if let Some(primary) = primary {
-        node.history.follow_terms(&node.keyspace, &primary.position);
+        node.replication
+            .history
+            .follow_terms(&node.keyspace, &primary.position);
     }
-    let position = node.history.at_last_term(&node.keyspace);
+    let position = node.replication.history.at_last_term(&node.keyspace);
     let written = primary.map_or(0, |it| it.position.written);
     let is_behind = node.keyspace.ring_head() < written;
-    node.services().replication.ancestry().caught_up_at = is_behind.then_some(written);
+    node.replication.ancestry().caught_up_at = is_behind.then_some(written);
     change(node, |own| {
         let family = primary.map_or(own.family, |it| it.family);
         if std::mem::replace(&mut own.family, family) != family && node.cluster.is_some() {
-            node.services().replication.note_change_of_shard();
+            node.replication.note_change_of_shard();
         }
         (own.position, own.must_keep) = (position, false);
         (own.primary, own.shard) = (primary_hash(node, link), shard_hash(node).unwrap_or(0));
@@ -277,9 +281,9 @@ fn shard_hash(node: &Node) -> Option<u128> {
 /// Saves the ID of this replica's shard in the ancestry file. This is separate from `inherit`, because a replica may learn that ID only
 /// after its replication link is up.
 pub(in crate::command) fn note_shard(node: &Node) {
-    if let (Some(shard), Some(link)) = (shard_hash(node), node.following.link())
+    if let (Some(shard), Some(link)) = (shard_hash(node), node.replication.following.link())
         && link.is_up()
-        && node.services().replication.ancestry().own.primary == primary_hash(node, &link)
+        && node.replication.ancestry().own.primary == primary_hash(node, &link)
     {
         change(node, |own| own.shard = shard);
     }
@@ -335,7 +339,7 @@ pub(super) fn must_keep(node: &Node, link: &Link, position: &Position, primary: 
 }
 
 pub(in crate::command) fn announcement(node: &Node) -> String {
-    let position = node.history.position(&node.keyspace);
+    let position = node.replication.history.position(&node.keyspace);
     Ancestry {
         position,
         ..own(node)
@@ -350,14 +354,14 @@ fn change(node: &Node, edit: impl FnOnce(&mut Ancestry)) {
         saved,
         has_failed,
         ..
-    } = &mut *node.services().replication.ancestry();
+    } = &mut *node.replication.ancestry();
     edit(own);
     // Do not save while the pool is being replaced. The file must go on describing the old pool, because the replacement may be abandoned.
     if saved.as_ref() == Some(own) || node.is_replacing_pool() || is_pure_cache(&node.config.load())
     {
         return;
     }
-    offset::keep_in(&node.append_log);
+    offset::keep_in(&node.files.append_log);
     let path = beside_snapshot(node, EXTENSION);
     let write = || -> io::Result<()> {
         let mut draft = Draft::create(path.with_added_extension("tmp"), &path, 0o666)?;

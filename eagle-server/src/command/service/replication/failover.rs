@@ -36,7 +36,7 @@ pub fn find(node: &Node, address: &PrimaryAddress) -> Option<Arc<Replica>> {
         let own = address_of(replica);
         own.host.eq_ignore_ascii_case(&address.host) && own.port == address.port
     };
-    node.replicas.all().into_iter().find(is_meant)
+    node.replication.replicas.all().into_iter().find(is_meant)
 }
 
 /// Starts a failover. The caller has locked all slots. The time is not used, because the pause follows the steady clock.
@@ -47,14 +47,14 @@ pub fn begin(node: &Node, handover: Handover, _now_ms: u64) {
         }
         None => tracing::info!("FAILOVER requested."),
     }
-    node.failover.begin(handover);
+    node.replication.failover.begin(handover);
     let (by, mode) = (PausedBy::Failover, PauseMode::Write);
-    node.pause.start(by, u64::MAX, mode, steady_ms());
+    node.clients.pause.start(by, u64::MAX, mode, steady_ms());
 }
 
 /// Aborts it: this node stays a primary, or becomes one again. The caller has locked all slots.
 pub fn abort(node: &Node, guard: &Guard, why: &str) {
-    let Some((handover, phase)) = node.failover.end() else {
+    let Some((handover, phase)) = node.replication.failover.end() else {
         return;
     };
     match &handover.target {
@@ -66,13 +66,13 @@ pub fn abort(node: &Node, guard: &Guard, why: &str) {
     if phase == HandoverPhase::InProgress {
         become_primary(node, guard);
     }
-    node.pause.end(PausedBy::Failover);
+    node.clients.pause.end(PausedBy::Failover);
 }
 
 /// Continues a failover that waits for a replica, if possible. Called several times a second, without any slot locked.
 pub fn go_on(node: &Arc<Node>) {
-    let turn = &mut node.services().turns.handover.lock();
-    let Some(handover) = node.failover.waiting() else {
+    let turn = &mut node.storage.turns.handover.lock();
+    let Some(handover) = node.replication.failover.waiting() else {
         return turn.end();
     };
     // A thread that locked a slot before the pause may still write. Once all slots are locked, everything it wrote is
@@ -81,7 +81,7 @@ pub fn go_on(node: &Arc<Node>) {
         return;
     };
     // It may have been aborted meanwhile.
-    if node.failover.waiting().as_ref() != Some(&handover) {
+    if node.replication.failover.waiting().as_ref() != Some(&handover) {
         return;
     }
     let is_over = handover.until.is_some_and(|until| Instant::now() >= until);
@@ -102,7 +102,7 @@ pub fn go_on(node: &Arc<Node>) {
             .filter(|replica| has_everything(node, replica))
             .map(|_| target),
         None => {
-            let mut replicas = node.replicas.all();
+            let mut replicas = node.replication.replicas.all();
             replicas.retain(|replica| has_everything(node, replica));
             replicas.first().map(|replica| address_of(replica))
         }
@@ -111,7 +111,7 @@ pub fn go_on(node: &Arc<Node>) {
         if !is_over {
             tracing::info!("Failover target is synced, failing over.");
         }
-        node.failover.proceed(target.clone());
+        node.replication.failover.proceed(target.clone());
         become_replica_by_order(node, target);
     }
 }
@@ -124,16 +124,16 @@ fn has_everything(node: &Node, replica: &Replica) -> bool {
 
 /// The replica has taken over.
 pub fn succeed(node: &Node) {
-    if node.failover.phase() == HandoverPhase::InProgress {
-        node.failover.end();
-        node.pause.end(PausedBy::Failover);
+    if node.replication.failover.phase() == HandoverPhase::InProgress {
+        node.replication.failover.end();
+        node.clients.pause.end(PausedBy::Failover);
     }
 }
 
 /// The replica has refused to take over. Call it without any slot locked.
 pub fn fail(node: &Node) {
     let _locks = node.keyspace.lock(Access::All);
-    if node.failover.phase() == HandoverPhase::InProgress {
+    if node.replication.failover.phase() == HandoverPhase::InProgress {
         let guard = node.keyspace.pin();
         abort(node, &guard, "Failover target rejected psync request");
     }

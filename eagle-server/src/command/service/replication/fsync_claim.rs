@@ -6,7 +6,7 @@
 
 use crate::node::Node;
 use eagle_base::config::Fsync;
-use eagle_cluster::lossless;
+use eagle_cluster::Cluster;
 
 /// The directives that decide whether a write is fsynced before its reply is sent.
 pub(crate) const DIRECTIVES: &[&str] = &["appendonly", "appendfsync", "no-appendfsync-on-rewrite"];
@@ -14,10 +14,10 @@ pub(crate) const DIRECTIVES: &[&str] = &["appendonly", "appendfsync", "no-append
 /// Updates the node's *claim* that its append-only files contain all acknowledged writes: sets it if that is true, and clears it otherwise.
 /// Call this periodically.
 pub(crate) fn renew(node: &Node) {
-    let Some(gate) = node.cluster.as_deref().map(lossless::gate) else {
+    let Some(gate) = node.cluster.as_deref().map(Cluster::gate) else {
         return;
     };
-    let (log, mut earlier_end) = (&node.append_log, node.services().replication.fsynced_from());
+    let (log, mut earlier_end) = (&node.files.append_log, node.replication.fsynced_from());
     let waits =
         gate.is_on() && log.durable.is_awaited() && fsyncs_always(node) && !log.lacks_writes();
     // Read the fsynced offset from `on_disk`, not from `durable`. After a full synchronisation, `on_disk` has no offset until the files
@@ -38,10 +38,10 @@ pub(crate) fn withdraw(node: &Node) {
     let Some(cluster) = &node.cluster else {
         return;
     };
-    let mut earlier_end = node.services().replication.fsynced_from();
+    let mut earlier_end = node.replication.fsynced_from();
     *earlier_end = None;
-    node.append_log.doubt_on_disk();
-    lossless::gate(cluster).set_fsynced(false);
+    node.files.append_log.doubt_on_disk();
+    cluster.gate().set_fsynced(false);
     drop(earlier_end);
     // Run an empty action on the cluster state, so that `nodes.conf` is saved. Every action first reads the flag that was just cleared, and
     // saves the file if the flag has changed.

@@ -49,15 +49,15 @@ pub(crate) fn find(node: &Node) {
     let paths = entries.into_iter().flatten().flatten().map(|it| it.path());
     let prefix = prefix.as_os_str().as_encoded_bytes();
     let kept = paths.filter(|path| path.as_os_str().as_encoded_bytes().starts_with(prefix));
-    node.services().files.set_kept_copies(kept.collect());
+    node.files.set_kept_copies(kept.collect());
 }
 
 /// Updates the health report's list of snapshots of replaced data (*kept copies*), by dropping the files that an administrator has deleted.
 pub(in crate::command) fn forget_removed(node: &Node) {
-    let listed = node.services().files.kept_copies();
+    let listed = node.files.kept_copies();
     for path in listed {
         if matches!(path.try_exists(), Ok(false)) {
-            node.services().files.forget_kept_copy(&path);
+            node.files.forget_kept_copy(&path);
         }
     }
 }
@@ -94,7 +94,7 @@ pub(in crate::command) fn secure(
     if !primary.is_some_and(has_all) {
         let path = path_for(node, &own);
         find(node);
-        let count = (node.services().files.kept_copies().iter())
+        let count = (node.files.kept_copies().iter())
             .filter(|path| !path.to_string_lossy().contains(OF_SLOTS))
             .count();
         let kept = if path.exists() {
@@ -156,13 +156,13 @@ pub(in crate::command) fn write(
             slots.map(|slots| slots.iter().collect()),
             vec![lineage::file_note(draft.file(), &temporary)?],
             BufWriter::new(draft),
-            |_| match goes_on() && !node.shutdown.is_requested() {
+            |_| match goes_on() && !node.process.shutdown.is_requested() {
                 true => Ok(None),
                 false => Err(io::ErrorKind::Interrupted.into()),
             },
         )?;
         out.into_inner()?.replace()?;
     }
-    node.services().files.add_kept_copy(path);
+    node.files.add_kept_copy(path);
     sync_folder(path)
 }

@@ -38,7 +38,7 @@ pub(crate) fn ask(
     let login = login_at(&node, client, address);
     Some(async move {
         match Release::ask(address, &login).await {
-            Ok(release) => node.replicas.releases.note(name, release),
+            Ok(release) => node.replication.replicas.releases.note(name, release),
             Err(cause) => tracing::info!(
                 "Replica {name} cannot be asked for its version and modules at {address}: {}",
                 cause.escape_debug()
@@ -56,13 +56,16 @@ fn login_at(node: &Node, client: &ClientInfo, address: SocketAddr) -> Login {
     );
     let (user, password) = (user.as_bytes(), password.as_bytes());
     let name = if user.is_empty() { b"default" } else { user };
-    let accepts = |password| node.acl.authenticate(name, password).is_some();
+    let accepts = |password| node.clients.acl.authenticate(name, password).is_some();
     // A user without a password accepts any.
     let has_logged_in = client.user_name() == name && accepts(password) && !accepts(b"");
-    let was_primary =
-        (node.replicas.accounts).is_origin(&format!("{}:{}", address.ip(), address.port()));
+    let was_primary = (node.replication.replicas.accounts).is_origin(&format!(
+        "{}:{}",
+        address.ip(),
+        address.port()
+    ));
     let mut login = Login {
-        connector: node.tls.replication_connector(),
+        connector: node.process.tls.replication_connector(),
         ..Login::default()
     };
     if has_logged_in || was_primary {
@@ -78,7 +81,7 @@ pub(crate) fn recipient(
     offer: &ReplicaOffer,
 ) -> Option<Recipient> {
     let declared = node.config.load().replication.repl_oldest_redis;
-    (node.replicas.releases).recipient(&offer.name(client), offer, declared)
+    (node.replication.replicas.releases).recipient(&offer.name(client), offer, declared)
 }
 
 /// Whether `repl-oldest-redis` or `repl-modules` now says something else about the replica than when it connected.
@@ -97,7 +100,7 @@ pub(super) fn bar_incomplete(node: &Node) {
     if !node.config.load().replication.repl_bar_incomplete {
         return;
     }
-    for replica in node.replicas.all() {
+    for replica in node.replication.replicas.all() {
         if (replica.account.as_deref()).is_some_and(|account| account.order_bar(bar)) {
             let (name, value) = bar.setting();
             tracing::warn!(
@@ -112,7 +115,7 @@ pub(super) fn bar_incomplete(node: &Node) {
 
 /// Disconnects such replicas. They come back by themselves, and get a snapshot if they lack something.
 pub(super) fn reconnect_outdated(node: &Node) {
-    for replica in node.replicas.all() {
+    for replica in node.replication.replicas.all() {
         if is_outdated(node, &replica) {
             tracing::info!(
                 "Disconnecting replica {}: repl-oldest-redis or repl-modules has changed",
@@ -129,7 +132,11 @@ pub(crate) fn resume(node: &Arc<Node>, replica: &Arc<Replica>, earlier: Option<&
     let Some(account) = replica.account.clone() else {
         return;
     };
-    let was_primary = node.replicas.accounts.take_origin(&replica.name());
+    let was_primary = node
+        .replication
+        .replicas
+        .accounts
+        .take_origin(&replica.name());
     // The least that it can have been taken for.
     let declared = limit_of(
         &replica.offer,

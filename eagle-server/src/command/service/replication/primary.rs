@@ -31,18 +31,21 @@ impl Rounds {
         crate::command::service::backup::release_if_gone(node);
         failover::go_on(node);
         let now_s = steady_s();
-        if !node.replicas.follow() {
+        if !node.replication.replicas.follow() {
             // The first ping comes a period after the first replica.
             self.pinged_at_s = now_s;
         }
-        if node.replicas.is_empty() {
+        if node.replication.replicas.is_empty() {
             return;
         }
         // A replica's stream is that of its primary, which has pings already. And during a FAILOVER the stream must
         // not grow, as its length has been announced.
-        let is_quiet = node.pause.is_asked_by(PausedBy::Failover, steady_ms())
+        let is_quiet = node
+            .clients
+            .pause
+            .is_asked_by(PausedBy::Failover, steady_ms())
             || node.is_demoted()
-            || node.following.is_replica();
+            || node.replication.following.is_replica();
         if !is_quiet {
             older_replicas::bar_incomplete(node);
         }
@@ -55,7 +58,7 @@ impl Rounds {
         older_replicas::reconnect_outdated(node);
         let period_s = u64::from(replication.repl_ping_replica_period);
         let is_due = now_s.saturating_sub(self.pinged_at_s) >= period_s;
-        if node.replicas.follow() && is_due && !is_quiet {
+        if node.replication.replicas.follow() && is_due && !is_quiet {
             self.pinged_at_s = now_s;
             ping(node);
         }
@@ -71,7 +74,7 @@ pub(crate) fn ping(node: &Node) -> Option<u64> {
 
 /// Disconnects replicas that have sent nothing, or read nothing, for too long.
 fn end_silent(node: &Node, timeout_s: u64, now_s: u64) {
-    for replica in node.replicas.all() {
+    for replica in node.replication.replicas.all() {
         if replica.is_timed_out(timeout_s, now_s) {
             let what = match replica.phase() {
                 Phase::Online => "streaming sync",
@@ -96,6 +99,7 @@ pub fn start_due(node: &Arc<Node>) {
     };
     let owner = node.clone();
     let started = node
+        .replication
         .syncs
         .start_due(terms, steady_ms(), move |batch, progress| {
             // The stream must be kept before the snapshot's cut.
@@ -147,11 +151,15 @@ fn log_success(batch: &Batch) {
 /// the last change.
 pub fn ask_for_acks(node: &Node, position: u64) {
     let keyspace: &Keyspace = &node.keyspace;
-    if node.replicas.must_ask(position, keyspace.ring_head()) {
+    if node
+        .replication
+        .replicas
+        .must_ask(position, keyspace.ring_head())
+    {
         let mut question = Vec::new();
         request(&mut question, &[b"REPLCONF", b"GETACK", b"*"]);
         if let Some(head) = keyspace.append_apart(&question) {
-            node.replicas.note_asked(head);
+            node.replication.replicas.note_asked(head);
         }
     }
 }
@@ -159,7 +167,7 @@ pub fn ask_for_acks(node: &Node, position: u64) {
 /// Replicas that have not acknowledged the whole stream.
 fn lagging(node: &Node) -> Vec<Arc<Replica>> {
     let head = node.keyspace.ring_head();
-    let mut replicas = node.replicas.all();
+    let mut replicas = node.replication.replicas.all();
     replicas.retain(|replica| replica.acked() < head);
     replicas
 }
@@ -168,8 +176,8 @@ fn lagging(node: &Node) -> Vec<Arc<Replica>> {
 pub fn is_awaited_at_shutdown(node: &Node, request: ShutdownRequest) -> bool {
     !request.now
         && node.config.load().process.shutdown_timeout != 0
-        && node.loading.current().is_none()
-        && !node.replicas.is_empty()
+        && node.files.loading.current().is_none()
+        && !node.replication.replicas.is_empty()
 }
 
 /// Waits until the replicas have everything, but for `shutdown-timeout` seconds at most. Stops if the shutdown is
@@ -177,7 +185,7 @@ pub fn is_awaited_at_shutdown(node: &Node, request: ShutdownRequest) -> bool {
 pub fn catch_up(node: &Node, scheduled: Scheduled) {
     const LOOK: Duration = Duration::from_millis(10);
     let timeout = Duration::from_secs(node.config.load().process.shutdown_timeout.into());
-    let (started, shutdown) = (Instant::now(), &node.shutdown);
+    let (started, shutdown) = (Instant::now(), &node.process.shutdown);
     let until_ms = steady_ms() + timeout.as_millis() as u64;
     let (mut is_still, mut is_told) = (false, false);
     let mut turn = Turn::default();
@@ -204,7 +212,7 @@ pub fn catch_up(node: &Node, scheduled: Scheduled) {
 
 /// Logs which replicas lag behind when the server ends.
 pub fn tell_lagging(node: &Node) {
-    let (count, lagging) = (node.replicas.len(), lagging(node));
+    let (count, lagging) = (node.replication.replicas.len(), lagging(node));
     if count == 0 {
         return;
     }
@@ -235,6 +243,6 @@ pub fn lacks_replicas(node: &Node, config: &Config) -> bool {
         replication.min_replicas_to_write as usize,
         u64::from(replication.min_replicas_max_lag),
     );
-    let is_asked_for = wanted != 0 && lag_max_s != 0 && !node.following.is_replica();
-    is_asked_for && node.replicas.count_good(lag_max_s, steady_s()) < wanted
+    let is_asked_for = wanted != 0 && lag_max_s != 0 && !node.replication.following.is_replica();
+    is_asked_for && node.replication.replicas.count_good(lag_max_s, steady_s()) < wanted
 }

@@ -5,7 +5,8 @@ use crate::command::request::context::SLOTS_WAIT_MAX;
 use crate::command::request::errors::CommandError;
 use crate::command::request::types::modules;
 use crate::indexing;
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
+use eagle_base::clock::unix_ms;
 use eagle_base::log::user_data;
 use eagle_cluster::Cluster;
 use eagle_core::store::{Access, StoreError, View, key_slot};
@@ -70,7 +71,7 @@ pub(in crate::command) fn find(
     if node.cluster.is_none() {
         return in_pool();
     }
-    let shared = node.services().search.definitions();
+    let shared = node.search.definitions();
     let found = shared.read().find(db, name);
     found.or_else(|| in_pool().filter(|schema| shared.read().entry(db, &schema.name).is_none()))
 }
@@ -78,7 +79,7 @@ pub(in crate::command) fn find(
 /// All indexes that clients know in a database.
 pub(in crate::command) fn all(node: &Node, view: &View<'_>, db: u8) -> Vec<Arc<Schema>> {
     let mut all = indexing::definitions(view, db);
-    let shared = node.services().search.definitions().read();
+    let shared = node.search.definitions().read();
     all.retain(|schema| shared.entry(db, &schema.name).is_none());
     all.extend(shared.of_db(db).cloned());
     all
@@ -92,12 +93,7 @@ pub(in crate::command) fn alias_holders(
     alias: &[u8],
 ) -> BTreeSet<Vec<u8>> {
     let in_pool = indexing::alias_holders(view, db, alias);
-    let shared = node
-        .services()
-        .search
-        .definitions()
-        .read()
-        .alias_holders(db, alias);
+    let shared = node.search.definitions().read().alias_holders(db, alias);
     in_pool.into_iter().chain(shared).collect()
 }
 
@@ -192,7 +188,7 @@ fn commands_can_change(old: &Schema, new: &Schema) -> bool {
 }
 
 fn warn_of_replicas(node: &Node, name: &[u8]) {
-    for replica in node.replicas.all() {
+    for replica in node.replication.replicas.all() {
         let account = replica.account.as_deref();
         if account.is_some_and(|account| !modules::replica_has_search(account.recipient)) {
             tracing::warn!(
@@ -206,13 +202,14 @@ fn warn_of_replicas(node: &Node, name: &[u8]) {
 
 /// Records changes for the whole cluster. Returns their entries, which the caller spreads.
 pub(in crate::command) fn share(node: &Node, cluster: &Cluster, edits: &[Edit]) -> Vec<u8> {
-    let mut shared = node.services().search.definitions().write();
+    let mut shared = node.search.definitions().write();
     shared.record(cluster, edits, unix_ms())
 }
 
 pub(in crate::command) fn takes_writes(node: &Node) -> bool {
-    let is_ready = node.is_serving.load(Ordering::Acquire) && node.loading.current().is_none();
-    is_ready && !node.following.is_replica() && !node.holds_own_writes()
+    let is_ready =
+        node.process.is_serving.load(Ordering::Acquire) && node.files.loading.current().is_none();
+    is_ready && !node.replication.following.is_replica() && !node.holds_own_writes()
 }
 
 /// Locks all slots outside a command, and makes the changes that `plan` returns. Returns false if the node takes no writes now,

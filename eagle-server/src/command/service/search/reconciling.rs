@@ -4,8 +4,9 @@ use super::definitions::{Edit, apply_aside, takes_writes};
 use crate::command::request::context::SLOTS_WAIT_MAX;
 use crate::command::request::errors::CommandError;
 use crate::indexing;
-use crate::node::services::{IndexNames, Shared};
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
+use crate::node::search::{IndexNames, Shared};
+use eagle_base::clock::unix_ms;
 use eagle_core::store::{Access, View};
 use eagle_search::schema::Schema;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,8 +33,7 @@ fn in_pool(
     let databases = 0..node.config.load().databases();
     let Some(names) = names else {
         let mut all = BTreeMap::from_iter(
-            node.services()
-                .search
+            node.search
                 .definitions()
                 .read()
                 .schemas
@@ -62,7 +62,7 @@ fn in_pool(
 
 fn differences(node: &Node, view: &View<'_>, names: &IndexNames) -> Differences {
     let (in_pool, mut found) = (in_pool(node, view, names), Differences::default());
-    let shared = node.services().search.definitions().read();
+    let shared = node.search.definitions().read();
     for (key, schema) in in_pool {
         found.add(&key, schema, &shared);
     }
@@ -96,8 +96,8 @@ pub(super) fn reconcile(node: &Node) -> Result<bool, CommandError> {
     let Some(cluster) = node.cluster.as_ref().filter(|_| takes_writes(node)) else {
         return Ok(false);
     };
-    let shared = node.services().search.definitions();
-    let mut compared = node.services().search.compared_version();
+    let shared = node.search.definitions();
+    let mut compared = node.search.compared_version();
     // With any slot locked, no change is under way that the version already counts.
     let Some(lock) = node
         .keyspace

@@ -5,7 +5,7 @@ use super::definitions::Edit;
 use super::peers::MALFORMED;
 use crate::command::request::errors::CommandError;
 use crate::node::Node;
-use crate::node::services::Shared;
+use crate::node::search::Shared;
 use eagle_cluster::Cluster;
 use eagle_cluster::sharing::{self, Catalogue, Entry, Key, Kind, file};
 use eagle_search::schema::Schema;
@@ -125,7 +125,7 @@ impl Shared {
 }
 
 pub(super) fn digest(node: &Node) -> u64 {
-    node.services().search.definitions().read().spread.digest()
+    node.search.definitions().read().spread.digest()
 }
 
 /// Reads the file of a cluster node. Call it before any client is served.
@@ -137,18 +137,18 @@ pub(crate) fn restore(node: &Node) -> Result<(), String> {
     let name = format!("{}.indexes", config.cluster.cluster_config_file);
     let path = Path::new(&config.process.dir).join(name);
     let stored = file::read(&path, "definitions of indexes")?;
-    node.services().search.definitions().write().take(&stored);
-    *node.services().search.definitions_file() = Some((file::Log::new(path), digest(node)));
+    node.search.definitions().write().take(&stored);
+    *node.search.definitions_file() = Some((file::Log::new(path), digest(node)));
     Ok(())
 }
 
 /// Writes the file durably, unless it is up to date.
 pub(in crate::command) fn store(node: &Node) -> Result<(), CommandError> {
-    let mut file = node.services().search.definitions_file();
+    let mut file = node.search.definitions_file();
     let Some((log, stored)) = file.as_mut().filter(|(_, stored)| *stored != digest(node)) else {
         return Ok(());
     };
-    let shared = node.services().search.definitions();
+    let shared = node.search.definitions();
     let (changed, mut digest) = {
         let mut shared = shared.write();
         (shared.take_unstored(), shared.spread.digest())

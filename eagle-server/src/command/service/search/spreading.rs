@@ -41,7 +41,7 @@ pub(in crate::command) struct Offer {
 
 /// Forgets all definitions, for a node that leaves its cluster.
 pub(in crate::command) fn forget(node: &Node) {
-    *node.services().search.definitions().write() = Default::default();
+    *node.search.definitions().write() = Default::default();
 }
 
 /// Stores the catalogue, and puts it in force on this node.
@@ -57,7 +57,7 @@ pub(in crate::command) fn receive(
     args: &[&[u8]],
 ) -> Result<Option<u64>, CommandError> {
     // With this lock, `forget` cannot come between the check of the sender and the merge.
-    let mut shared = node.services().search.definitions().write();
+    let mut shared = node.search.definitions().write();
     let offer: Offer = peers::message(node, args)?;
     shared.merge(&offer.entries)?;
     Ok(offer.entries.is_empty().then_some(offer.digest))
@@ -69,7 +69,7 @@ pub(in crate::command) async fn answer(
     asked: Option<u64>,
 ) -> Result<Offer, CommandError> {
     settle(node).await?;
-    let spread = &node.services().search.definitions().read().spread;
+    let spread = &node.search.definitions().read().spread;
     let digest = spread.digest();
     let entries = match asked {
         Some(theirs) if theirs != digest => spread.entries(),
@@ -92,7 +92,7 @@ pub(in crate::command) async fn exchange(
             entries,
         };
         let theirs: Offer = peers::ask(sender, (peer, 0), "FT._SYNC", &own, until).await?;
-        let mut shared = node.services().search.definitions().write();
+        let mut shared = node.search.definitions().write();
         peers::check_known(node, peer.id)
             .and_then(|()| shared.merge(&theirs.entries))
             .map_err(Failure::Refused)?;
@@ -103,13 +103,7 @@ pub(in crate::command) async fn exchange(
             .as_ref()
             .is_ok_and(|digest| *digest != shared::digest(node))
     };
-    let former = node
-        .services()
-        .search
-        .definitions()
-        .read()
-        .spread
-        .contact(&peer.id);
+    let former = node.search.definitions().read().spread.contact(&peer.id);
     let mut outcome = offer(entries.to_vec()).await;
     // Amid many changes, digests differ most of the time. The background then finds what is really missing.
     if entries.is_empty() || !matches!(former, Some((Contact::Digest(_), _))) {
@@ -117,7 +111,7 @@ pub(in crate::command) async fn exchange(
             outcome = offer(Vec::new()).await;
         }
         if differs(&outcome) {
-            let all = node.services().search.definitions().read().spread.entries();
+            let all = node.search.definitions().read().spread.entries();
             outcome = offer(all).await;
         }
     }
@@ -131,7 +125,7 @@ pub(in crate::command) async fn exchange(
         Some((Contact::Digest(_), at)) if !entries.is_empty() && differs(&outcome) => at,
         _ => Instant::now(),
     };
-    let spread = &mut node.services().search.definitions().write().spread;
+    let spread = &mut node.search.definitions().write().spread;
     spread.note(peer.id, contact, at);
     outcome.map(drop)
 }
@@ -167,12 +161,12 @@ pub(in crate::command) fn must_wait(thread: &Thread, topology: &Topology) -> boo
         (Contact::Foreign, at) if at.elapsed() >= EXCHANGE_MAX => None,
         (contact, at) => Some(contact == Contact::Awaited && at.elapsed() < EXCHANGE_MAX),
     };
-    let shared = thread.node.services().search.definitions().read();
+    let shared = thread.node.search.definitions().read();
     if other_primaries(topology).all(|peer| is_awaited(&shared.spread, peer) == Some(false)) {
         return false;
     }
     drop(shared);
-    let spread = &mut thread.node.services().search.definitions().write().spread;
+    let spread = &mut thread.node.search.definitions().write().spread;
     for peer in other_primaries(topology) {
         if is_awaited(spread, peer).is_none() {
             spread.note(peer.id, Contact::Awaited, Instant::now());
@@ -194,7 +188,7 @@ pub(in crate::command) fn require_eagledb(
     node: &Node,
     topology: &Topology,
 ) -> Result<(), CommandError> {
-    let spread = &node.services().search.definitions().read().spread;
+    let spread = &node.search.definitions().read().spread;
     let foreign = other_primaries(topology)
         .find(|node| matches!(spread.contact(&node.id), Some((Contact::Foreign, _))));
     foreign.map_or(Ok(()), |node| Err(Failure::Foreign.into_error(node)))
@@ -203,7 +197,7 @@ pub(in crate::command) fn require_eagledb(
 /// The nodes that may lack entries of this node.
 fn due<'t>(node: &Node, topology: &'t Topology, is_quiet: bool) -> Vec<&'t TopologyNode> {
     let now = Instant::now();
-    let shared = node.services().search.definitions();
+    let shared = node.search.definitions();
     let is_due = |peer: &&TopologyNode| {
         let spread = &shared.read().spread;
         let can_wait = matches!(spread.contact(&peer.id), Some((Contact::Digest(_), at)) if now < at + COMPARISON_DELAY_MAX);
@@ -249,7 +243,7 @@ pub(crate) fn watch(node: &Arc<Node>, stop: &AtomicBool) {
     // The digest, and when it was first seen.
     let mut seen = (0, Instant::now());
     while progress::goes_on(stop) {
-        node.services().search.cursors().expire();
+        node.search.cursors().expire();
         let Some(cluster) = &node.cluster else {
             node.rest(RETRY_PAUSE, node.keyspace.journal_is_on());
             continue;

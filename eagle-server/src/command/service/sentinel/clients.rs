@@ -3,7 +3,7 @@
 use super::events::{self, CHANNELS_OF_ROLES};
 use super::{Service, has_port};
 use crate::node::Node;
-use crate::node::services::{SentinelClients, SentinelEvent};
+use crate::node::sentinel::{SentinelClients, SentinelEvent};
 use crate::session::{ClientInfo, ClientKind};
 use eagle_base::clock::steady_ms;
 use eagle_cluster::{Entrance, NodeIndex, Topology};
@@ -19,14 +19,14 @@ const STAY_MIN_MS: u64 = 1000;
 pub(crate) fn follow(node: &Node) {
     // Read the next client ID before reading the topology. Only clients with a lower ID may be closed below. A newer client may have
     // connected because another sentinel has already named this node as the primary.
-    let next_id = node.clients.upcoming_id();
+    let next_id = node.clients.registry.upcoming_id();
     let Ok(now) = Service::of(node) else {
         return;
     };
-    let (mut told, has_port) = (node.services().sentinel_clients.lock(), has_port(node));
+    let (mut told, has_port) = (node.clients.sentinel.lock(), has_port(node));
     // Delay the event until this node has completed its change of role, so that a client that reconnects at once finds the node in its new
     // role.
-    if has_port && now.is_served_here() && node.following.is_recast() {
+    if has_port && now.is_served_here() && node.replication.following.is_recast() {
         return;
     }
     let has_switched = announce(node, &mut told, &now);
@@ -56,7 +56,7 @@ pub(crate) fn follow(node: &Node) {
                 && !client.is_node()
                 && (has_ended || client.ends_after_reply() || is_outdated(client))
         };
-        for client in node.clients.all_if(must_go) {
+        for client in node.clients.registry.all_if(must_go) {
             client.kill();
         }
     }
@@ -65,7 +65,7 @@ pub(crate) fn follow(node: &Node) {
 /// Call this before a reply names the primary of `service`, so that a later change of that primary is announced. [`follow`] alone would
 /// miss a change before it has first seen the primary up, which can take seconds after a start.
 pub(crate) fn note_named(node: &Node, service: &Service) {
-    let mut told = node.services().sentinel_clients.lock();
+    let mut told = node.clients.sentinel.lock();
     if told.view.is_none() && !service.is_in_doubt() {
         told.view = Some((service.topology.clone(), service.primary));
     }
@@ -75,7 +75,7 @@ pub(crate) fn note_named(node: &Node, service: &Service) {
 /// It is needed because some clients check the role only when they connect.
 pub(crate) fn note_new_role(node: &Node) {
     if has_port(node) {
-        node.services().sentinel_clients.lock().role_changed_at_id = node.clients.upcoming_id();
+        node.clients.sentinel.lock().role_changed_at_id = node.clients.registry.upcoming_id();
     }
 }
 
@@ -135,10 +135,11 @@ fn publish(node: &Node, event: &SentinelEvent) {
     };
     let subscribers = node
         .clients
+        .registry
         .all_if(|client| client.kind() == ClientKind::Pubsub);
     let texts: BTreeSet<String> = subscribers.iter().map(|client| text_for(client)).collect();
     for text in texts {
-        let guard = node.broker.lock();
+        let guard = node.clients.broker.lock();
         guard.publish(
             event.channel.as_bytes(),
             text.as_bytes(),
@@ -157,14 +158,14 @@ pub(crate) fn send_away(node: &Node, client: &ClientInfo) {
     let is_on = !node.config.load().sentinel.cluster_sentinel_name.is_empty();
     if is_on && !client.is_node() && steady_ms().abs_diff(client.connected_at_ms) >= STAY_MIN_MS {
         client.end_after_reply();
-        node.services().sentinel_clients.lock().has_refused = true;
+        node.clients.sentinel.lock().has_refused = true;
     }
 }
 
 /// Handles a write that this node has refused because it has become a replica. If Sentinel clients have not been told of the new role yet,
 /// this closes their connections now. The writing client then reconnects instead of getting the error.
 pub(crate) fn refuse_write(node: &Node) {
-    if node.services().sentinel_clients.lock().is_served_here {
+    if node.clients.sentinel.lock().is_served_here {
         follow(node);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{Service, sighting};
 use crate::node::Node;
-use crate::node::services::SentinelEvent;
+use crate::node::sentinel::SentinelEvent;
 use eagle_cluster::{Entrance, NodeIndex};
 
 /// The channels on which [`of_roles`] produces events. A node without `cluster-sentinel-port` publishes only on these.

@@ -162,7 +162,7 @@ pub(crate) fn keeps_all_slots(node: &Node) -> bool {
     let is_at_rest =
         |state: &ClusterState| state.moves().is_empty() && state.open_slots().is_empty();
     Service::of(node).is_ok_and(|service| service.primary == service.topology.myself())
-        && !node.following.is_recast()
+        && !node.replication.following.is_recast()
         && node.cluster.iter().all(|cluster| cluster.look(is_at_rest))
 }
 

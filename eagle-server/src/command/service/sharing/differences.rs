@@ -32,7 +32,7 @@ pub(super) fn own_value(node: &Node, state: &State, key: &Key) -> Option<Option<
         return None;
     }
     // Different releases and dialects write the rules differently. So unless a file was changed, only the logins are compared.
-    let own = node.acl.rules_of(&key.1);
+    let own = node.clients.acl.rules_of(&key.1);
     let is_edited = is_later && own.as_deref() != shared;
     (is_edited || logins(own.as_deref()) != logins(shared)).then_some(own)
 }
@@ -40,7 +40,7 @@ pub(super) fn own_value(node: &Node, state: &State, key: &Key) -> Option<Option<
 /// A digest of the names and passwords with which clients can log in, without those of the default user.
 pub(super) fn digest_of_logins(node: &Node) -> u64 {
     let mut digest = 0;
-    for identity in node.acl.all() {
+    for identity in node.clients.acl.all() {
         let user = identity.user();
         if user.is_enabled() && identity.name() != DEFAULT_USER.1 {
             let mut hashes = user.password_hashes();

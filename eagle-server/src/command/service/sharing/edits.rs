@@ -2,15 +2,16 @@
 
 use super::values::{apply_user, is_on};
 use super::{differences, secret, texts};
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
 use crate::session::ClientInfo;
 use bytes::Bytes;
+use eagle_base::clock::unix_ms;
 use eagle_base::config::texts::ROLE;
 use eagle_base::config::{Caller, directive};
 use eagle_base::log::user_data;
 use eagle_cluster::Cluster;
 use eagle_cluster::sharing::edits::{DEFAULT_USER, Edits, Occasion, PASSWORD, Reading, Values};
-use eagle_cluster::sharing::{self, Catalogue, Key, Kind, State, file};
+use eagle_cluster::sharing::{Catalogue, Key, Kind, State, file};
 use parking_lot::MutexGuard;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -29,7 +30,7 @@ fn are_tracked(node: &Node) -> bool {
 
 fn tracked(node: &Node) -> Option<MutexGuard<'_, State>> {
     let cluster = node.cluster.as_deref().filter(|_| are_tracked(node));
-    cluster.map(sharing::lock)
+    cluster.map(Cluster::lock_shared)
 }
 
 fn has_acl_file(node: &Node) -> bool {
@@ -86,11 +87,11 @@ pub(super) fn open(node: &Node, state: &mut State) -> Option<Catalogue> {
 }
 
 fn values(node: &Node) -> Values {
-    let (users, roles) = (node.acl.all(), node.acl.role_names());
+    let (users, roles) = (node.clients.acl.all(), node.clients.acl.role_names());
     let names = users.iter().map(|user| user.name().to_vec());
     let names = names.chain(roles.iter().map(|name| [ROLE, name].concat()));
     let users = names.filter_map(|name| {
-        let rules = node.acl.rules_of(&name)?;
+        let rules = node.clients.acl.rules_of(&name)?;
         Some(((Kind::User, name.into()), rules.into()))
     });
     let password = Bytes::copy_from_slice(node.config.load().security.requirepass.as_bytes());
@@ -206,13 +207,13 @@ pub(super) fn start(node: &Node, state: &mut State, recorded: Option<Catalogue>)
     }
     hold_users(node, state, &values, &mut |_| ());
     let has_it = || {
-        let user = node.acl.authenticate(&DEFAULT_USER.1, &password);
+        let user = node.clients.acl.authenticate(&DEFAULT_USER.1, &password);
         user.is_some_and(|user| user.is_open() == password.is_empty())
     };
     if state.edits.password_wins(None, has_acl_file(node))
         && (password != values[&PASSWORD] || !has_it())
     {
-        node.acl.set_default_password(&password);
+        node.clients.acl.set_default_password(&password);
     }
     store(node, state);
 }
@@ -238,7 +239,7 @@ pub(super) fn note_loaded(node: &Node, state: &mut State, end: &mut impl FnMut(&
         );
         hold_users(node, state, &values, end);
         if state.edits.password_wins(None, true) {
-            node.acl.set_default_password(&values[&PASSWORD]);
+            node.clients.acl.set_default_password(&values[&PASSWORD]);
         }
         store(node, state);
     }
@@ -246,7 +247,7 @@ pub(super) fn note_loaded(node: &Node, state: &mut State, end: &mut impl FnMut(&
 
 /// Forgets the shared values and this node's own changes, when it leaves its cluster.
 pub(in crate::command) fn leave(node: &Node, cluster: &Cluster) {
-    let mut state = sharing::lock(cluster);
+    let mut state = cluster.lock_shared();
     state.clear();
     if are_tracked(node) {
         store(node, &mut state);
@@ -300,7 +301,7 @@ fn note_written(node: &Node, state: &mut State, kinds: &[Kind]) {
 /// ACL SAVE.
 pub(in crate::command) fn save_users(node: &Node, file: &str) -> io::Result<()> {
     let mut state = tracked(node);
-    node.acl.save(file)?;
+    node.clients.acl.save(file)?;
     texts::note_acl_file(file);
     if let Some(state) = &mut state {
         note_written(node, state, &[Kind::User]);

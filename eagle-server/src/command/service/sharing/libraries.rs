@@ -5,10 +5,11 @@ use super::values::{Recorder, is_on, note_outcome};
 use crate::command::notify::end::commit;
 use crate::command::request::context::{Context, SLOTS_WAIT_MAX};
 use crate::command::request::errors::CommandError;
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
 use bytes::Bytes;
+use eagle_base::clock::unix_ms;
 use eagle_cluster::Cluster;
-use eagle_cluster::sharing::{self, Change, Key, Kind, State};
+use eagle_cluster::sharing::{Change, Key, Kind, State};
 use eagle_core::store::Access;
 use eagle_rdb::{Compression, dump, function};
 use eagle_script::{Engines, Libraries, Library, Policy};
@@ -24,7 +25,7 @@ fn key_of(name: &[u8]) -> Key {
 pub(in crate::command) fn is_shared_library(node: &Node, name: &[u8], code: Option<&[u8]>) -> bool {
     let cluster = node.cluster.as_ref().filter(|_| is_on(node));
     cluster.is_some_and(|cluster| {
-        let state = sharing::lock(cluster);
+        let state = cluster.lock_shared();
         let entry = state.catalogue().get(&key_of(name));
         entry.is_some_and(|entry| entry.value.as_deref() == code)
     })
@@ -77,9 +78,9 @@ fn outdated(node: &Node, state: &mut State) -> Vec<Change> {
 
 /// Makes this node's libraries match the shared ones. Returns false if that must be tried again.
 pub(super) fn apply_libraries(node: &Node, cluster: &Cluster) -> bool {
-    let mut state = sharing::lock(cluster);
+    let mut state = cluster.lock_shared();
     let changes = outdated(node, &mut state);
-    if changes.is_empty() || node.following.is_replica() {
+    if changes.is_empty() || node.replication.following.is_replica() {
         let waiting = |(key, _): Change| {
             (
                 key,
@@ -91,8 +92,9 @@ pub(super) fn apply_libraries(node: &Node, cluster: &Cluster) -> bool {
     }
     drop(state);
     let takes_writes = || {
-        let is_ready = node.is_serving.load(Ordering::Acquire) && node.loading.current().is_none();
-        is_ready && !node.following.is_replica() && !node.holds_own_writes()
+        let is_ready = node.process.is_serving.load(Ordering::Acquire)
+            && node.files.loading.current().is_none();
+        is_ready && !node.replication.following.is_replica() && !node.holds_own_writes()
     };
     // A slow script may hold slots for long. Users and settings must not wait for it.
     if !takes_writes()
@@ -110,7 +112,7 @@ pub(super) fn apply_libraries(node: &Node, cluster: &Cluster) -> bool {
     if !takes_writes() {
         return false;
     }
-    let mut state = sharing::lock(cluster);
+    let mut state = cluster.lock_shared();
     let changes = outdated(node, &mut state);
     let Some(libraries) = with_changes(node, &mut state, &changes) else {
         return true;

@@ -27,7 +27,7 @@ pub(in crate::command) fn unshared_roles(
         .into_iter()
         .flat_map(|it| it.split(|byte| *byte == b','));
     let unshared = names.filter(|name| state.catalogue().get(&key_of(name)).is_none());
-    let with_rules = |name| Some((name, node.acl.rules_of(&key_of(name).1)?));
+    let with_rules = |name| Some((name, node.clients.acl.rules_of(&key_of(name).1)?));
     let roles = BTreeMap::from_iter(unshared.filter_map(with_rules));
     if !roles.is_empty() {
         refuse_other_rules(state, &roles)?;
@@ -67,7 +67,7 @@ pub(in crate::command) fn roles_beside_file(
     let Some(state) = state.filter(|_| is_on(node)) else {
         return BTreeSet::new();
     };
-    let (names, known) = (node.acl.role_names(), texts::known());
+    let (names, known) = (node.clients.acl.role_names(), texts::known());
     let is_kept = |key: Key| {
         let entry = state.catalogue().get(&key);
         entry.is_some_and(|it| it.value.is_some())
@@ -79,11 +79,17 @@ pub(in crate::command) fn roles_beside_file(
 /// Updates what this node tells the others about roles, and logs those that have gone missing. Call this when users have changed.
 pub(super) fn note_users(node: &Node, state: &mut State) {
     let with_digest = |name: Box<[u8]>| {
-        let rules = node.acl.rules_of(&key_of(&name).1)?;
+        let rules = node.clients.acl.rules_of(&key_of(&name).1)?;
         Some((name, Holder::digest_of(&rules)))
     };
-    let digests = BTreeMap::from_iter(node.acl.role_names().into_iter().filter_map(with_digest));
-    state.set_holders(node.acl.all().iter().flat_map(|identity| {
+    let digests = BTreeMap::from_iter(
+        node.clients
+            .acl
+            .role_names()
+            .into_iter()
+            .filter_map(with_digest),
+    );
+    state.set_holders(node.clients.acl.all().iter().flat_map(|identity| {
         let holder = |role: &[u8]| Holder {
             user: Bytes::copy_from_slice(identity.name()),
             role: Bytes::copy_from_slice(role),
@@ -91,7 +97,11 @@ pub(super) fn note_users(node: &Node, state: &mut State) {
         };
         Vec::from_iter(roles_of(&identity.user()).iter().map(|role| holder(role)))
     }));
-    let missing = Vec::from_iter(missing_roles(&node.acl).iter().map(ToString::to_string));
+    let missing = Vec::from_iter(
+        missing_roles(&node.clients.acl)
+            .iter()
+            .map(ToString::to_string),
+    );
     if let Some(first) = missing.first().filter(|_| missing != state.missing_roles) {
         tracing::warn!("{}, and so grants nothing", user_data(first));
     }
@@ -101,7 +111,7 @@ pub(super) fn note_users(node: &Node, state: &mut State) {
 /// Logs the lines that name a role which neither the files nor the shared values have. Call this at the start.
 pub(super) fn warn_of_missing(node: &Node) {
     let known = texts::known();
-    for missing in missing_roles(&node.acl) {
+    for missing in missing_roles(&node.clients.acl) {
         let mut all = [&known.configuration, &known.acl_file].into_iter();
         if let Some(place) = all.find_map(|texts| texts.place_of_user(&missing.user)) {
             tracing::warn!("{place}: {}, and so grants nothing", user_data(missing));

@@ -4,16 +4,16 @@
 use super::{edits, peers, texts};
 use crate::command::service::foreign_nodes;
 use crate::node::Node;
-use crate::node::services::BusSecrets;
+use crate::node::peers::BusSecrets;
 use eagle_base::clock::steady_ms;
 use eagle_base::config::Config;
 use eagle_base::config::kind::Secret;
 use eagle_base::config::topic::preset::Preset;
 use eagle_base::whole_file::{Draft, sync_folder};
 use eagle_cluster::Cluster;
-use eagle_cluster::bus::secret::{self, Secrets};
+use eagle_cluster::bus::secret::Secrets;
+use eagle_cluster::sharing::Keyring;
 use eagle_cluster::sharing::edits::DEFAULT_USER;
-use eagle_cluster::sharing::{self, Keyring};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -32,7 +32,7 @@ const REJECTIONS_MAX: u64 = 10;
 pub(crate) fn follow_password(node: &Arc<Node>) {
     let is_named = |name| texts::known().configuration.names(name);
     let named = ["cluster-bus-secret", "cluster-sharing"].map(is_named);
-    node.services().bus_secrets.lock().is_named = named[0];
+    node.peers.bus_secrets.lock().is_named = named[0];
     node.config.on_apply(&["requirepass"], move |change| {
         let is_set = |name: &str| change.directives.iter().any(|it| it.name == name);
         let (old, new) = (change.old, &mut *change.new);
@@ -61,7 +61,7 @@ pub(super) fn start(node: &Arc<Node>, cluster: &Cluster) {
     let stored = std::fs::read(file(&config)).ok();
     let stored = stored.and_then(|bytes| Keyring::of_stored(&bytes));
     let keyring = stored.unwrap_or_else(|| Keyring::new(secret_of(&config).clone()));
-    node.services().bus_secrets.lock().keyring = keyring;
+    node.peers.bus_secrets.lock().keyring = keyring;
     apply(node, cluster, &config, false);
     let weak = Arc::downgrade(node);
     node.config.on_apply(DIRECTIVES, move |change| {
@@ -71,7 +71,7 @@ pub(super) fn start(node: &Arc<Node>, cluster: &Cluster) {
             let mut names = change.directives.iter().map(|it| it.name);
             let is_set = names.any(|name| name == "cluster-bus-secret");
             if is_set {
-                node.services().bus_secrets.lock().is_named = true;
+                node.peers.bus_secrets.lock().is_named = true;
             }
             let switches = is_set && !is_derived(change.new, true);
             apply(&node, cluster, change.new, switches);
@@ -94,23 +94,26 @@ fn is_derived(config: &Config, is_named: bool) -> bool {
 }
 
 pub(super) fn follows_password(node: &Node) -> bool {
-    let is_named = node.services().bus_secrets.lock().is_named;
+    let is_named = node.peers.bus_secrets.lock().is_named;
     node.config.load().preset.preset != Preset::None
         && is_derived(&node.config.snapshot(), is_named)
 }
 
 pub(super) fn keyring(node: &Node) -> Keyring {
-    node.services().bus_secrets.lock().keyring.clone()
+    node.peers.bus_secrets.lock().keyring.clone()
 }
 
 /// Returns true if the bus secret is derived from a password that the user `default` no longer has. That old password still gives access to
 /// the cluster bus.
 pub(super) fn is_of_former_password(node: &Node) -> bool {
     let password = node.config.load().security.requirepass.clone();
-    let user = node.acl.authenticate(&DEFAULT_USER.1, password.as_bytes());
+    let user = node
+        .clients
+        .acl
+        .authenticate(&DEFAULT_USER.1, password.as_bytes());
     user.is_none()
         && !password.is_empty()
-        && node.acl.default_user().user().is_enabled()
+        && node.clients.acl.default_user().user().is_enabled()
         && follows_password(node)
 }
 
@@ -122,7 +125,7 @@ fn file(config: &Config) -> PathBuf {
 pub(in crate::command) fn apply(node: &Node, cluster: &Cluster, config: &Config, switches: bool) {
     let configured = &config.bus_secret;
     let (wanted, second) = (secret_of(config), &configured.cluster_bus_second_secret);
-    let mut held = node.services().bus_secrets.lock();
+    let mut held = node.peers.bus_secrets.lock();
     let is_derived = is_derived(config, held.is_named);
     let keyring = &mut held.keyring;
     // A secret that somebody has named is turned on and off by `cluster-bus-secret-required`.
@@ -139,7 +142,7 @@ pub(in crate::command) fn apply(node: &Node, cluster: &Cluster, config: &Config,
             && !keyring.is_open()
             && !foreign_nodes::are_admitted(node),
     };
-    secret::apply(cluster, &secrets);
+    cluster.set_bus_secrets(&secrets);
     store_keyring(&mut held, config);
 }
 
@@ -152,7 +155,7 @@ fn store_keyring(held: &mut BusSecrets, config: &Config) {
 
 /// Repeats a write of the secrets that has failed. Returns the error if it fails again. Do not hold the lock of the shared values.
 pub(super) fn store_again(node: &Node) -> Option<String> {
-    let held = || node.services().bus_secrets.lock();
+    let held = || node.peers.bus_secrets.lock();
     held().store_error.as_ref()?;
     (node.config).between_changes(|| store_keyring(&mut held(), &node.config.snapshot()));
     held().store_error.clone()
@@ -179,12 +182,12 @@ pub(super) fn follow(node: &Node, cluster: &Cluster, before: &Keyring) {
         return;
     }
     let peers = peers::running(cluster).map(|ids| {
-        let passwords = &sharing::lock(cluster).passwords;
-        secret::peers(cluster, &ids, passwords, before.wanted().is_empty())
+        let passwords = &cluster.lock_shared().passwords;
+        cluster.secret_peers(&ids, passwords, before.wanted().is_empty())
     });
-    let is_refused = secret::count_rejections(cluster) >= REJECTIONS_MAX;
+    let is_refused = cluster.count_rejections() >= REJECTIONS_MAX;
     node.config.between_changes(|| {
-        let mut held = node.services().bus_secrets.lock();
+        let mut held = node.peers.bus_secrets.lock();
         let keyring = &mut held.keyring;
         if keyring != before || !keyring.advance(peers.as_deref(), is_refused, steady_ms()) {
             return;

@@ -76,7 +76,7 @@ pub(super) fn rewrite(
     }
     // Users from an ACL file do not belong in the configuration file.
     let [mut roles, mut users] = match node.config.load().security.aclfile.is_empty() {
-        true => [node.acl.role_lines(), node.acl.lines()],
+        true => [node.clients.acl.role_lines(), node.clients.acl.lines()],
         false => Default::default(),
     };
     for (start, lines) in [(ROLE, &mut roles), (b"", &mut users)] {
@@ -88,7 +88,7 @@ pub(super) fn rewrite(
     (node.config).rewrite(texts, file, [&roles, &users], forces_all)?;
     let changed = known.other_users.iter().filter_map(|(name, digest)| {
         let text = texts.other_with_user(name)?;
-        let rules = node.acl.rules_of(name).unwrap_or_default();
+        let rules = node.clients.acl.rules_of(name).unwrap_or_default();
         (xxh3_64(&rules) != *digest).then(|| (name.clone(), text.name.display().to_string()))
     });
     Ok(changed.collect())

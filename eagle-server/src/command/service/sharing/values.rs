@@ -13,7 +13,7 @@ use eagle_base::config::{Caller, directive};
 use eagle_base::log::user_data;
 use eagle_cluster::NodeId;
 use eagle_cluster::sharing::edits::{DEFAULT_USER, PASSWORD, Precedence};
-use eagle_cluster::sharing::{self, Change, Key, Kind, State, Version};
+use eagle_cluster::sharing::{Change, Key, Kind, State, Version};
 use parking_lot::MutexGuard;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -51,7 +51,7 @@ impl<'a> Recorder<'a> {
             ));
         }
         let myself = topology.node(topology.myself()).id;
-        let state = sharing::lock(cluster);
+        let state = cluster.lock_shared();
         Ok(Some(Recorder { state, myself }))
     }
 
@@ -71,10 +71,15 @@ pub(in crate::command) fn record_unshared(
         return Ok(());
     };
     let topology = cluster.topology();
-    let (myself, state) = (topology.node(topology.myself()).id, sharing::lock(cluster));
+    let (myself, state) = (topology.node(topology.myself()).id, cluster.lock_shared());
     let keys = (names.iter()).map(|name| (Kind::User, Bytes::copy_from_slice(name.as_ref())));
     let keys = keys.filter(|key| state.catalogue().get(key).is_some());
-    let changes = keys.map(|key| (key.clone(), node.acl.rules_of(&key.1).map(Bytes::from)));
+    let changes = keys.map(|key| {
+        (
+            key.clone(),
+            node.clients.acl.rules_of(&key.1).map(Bytes::from),
+        )
+    });
     let changes = changes.collect();
     Recorder { state, myself }.record(changes)
 }
@@ -112,8 +117,8 @@ fn ending_clients(
         if Some(client.id) == own {
             ends_own = true;
         } else {
-            node.clients.end(client);
-            node.broker.leave(client);
+            node.clients.registry.end(client);
+            node.clients.broker.leave(client);
         }
     });
     ends_own
@@ -155,7 +160,8 @@ fn apply_new(node: &Node, state: &mut State, mut end: &mut dyn FnMut(&Arc<Client
             && key == DEFAULT_USER
             && (state.edits).password_wins(Some(entry.version), !security.aclfile.is_empty())
         {
-            node.acl
+            node.clients
+                .acl
                 .set_default_password(security.requirepass.as_bytes());
         }
         let outcome = outcome.and_then(|()| match differences::own_value(node, state, &key) {
@@ -225,22 +231,23 @@ pub(super) fn apply_user(
     rules: Option<&[u8]>,
     end: &mut impl FnMut(&Arc<ClientInfo>),
 ) -> Result<(), String> {
-    if node.acl.rules_of(name).as_deref() == rules {
+    if node.clients.acl.rules_of(name).as_deref() == rules {
         return Ok(());
     }
     let changed = |identity: &Arc<Identity>, old: &User, new: &User| {
         if !new.keeps_channels_of(old) {
             node.clients
+                .registry
                 .of_user(identity)
                 .iter()
                 .filter(|client| is_hearing_too_much(client, new))
                 .for_each(&mut *end);
         }
     };
-    let outcome = node.acl.restore(name, rules, changed);
-    node.blocked.rights_changed.notify_waiters();
+    let outcome = node.clients.acl.restore(name, rules, changed);
+    node.clients.blocked.rights_changed.notify_waiters();
     if let Some(deleted) = outcome.map_err(|error| one_line(&error))? {
-        node.clients.of_user(&deleted).iter().for_each(end);
+        node.clients.registry.of_user(&deleted).iter().for_each(end);
     }
     Ok(())
 }

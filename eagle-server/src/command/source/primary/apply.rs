@@ -17,11 +17,11 @@ use crate::command::source::failure;
 use crate::command::source::primary::framing::{Framing, OutOfStep, Piece};
 use crate::command::source::primary::incomplete::{self, FailedWrite};
 use crate::command::source::primary::{lossless, obstacle};
-use crate::node::{Thread, unix_ms};
+use crate::node::Thread;
 use crate::repl::follow::Wire;
 use crate::repl::{History, Link, selected_word, tells_of_slots};
 use crate::session::{ClientInfo, Origin, Routing, Session};
-use eagle_base::clock::steady_ms;
+use eagle_base::clock::{steady_ms, unix_ms};
 use eagle_base::propagation::filler::{padding, stand_in};
 use eagle_base::propagation::{Carried, Fate};
 use eagle_core::resp::{Ahead, Protocol, Writer};
@@ -105,7 +105,7 @@ impl<'t> Applier<'t> {
     ) -> io::Result<Applier<'t>> {
         let node = &thread.node;
         let (peer, own) = wire.ends()?;
-        let id = node.clients.next_id();
+        let id = node.clients.registry.next_id();
         let mut info = ClientInfo::new(
             id,
             peer.to_string(),
@@ -117,9 +117,9 @@ impl<'t> Applier<'t> {
         info.is_tls = wire.is_tls();
         info.is_primary.store(true, Relaxed);
         let info = Arc::new(info);
-        node.clients.insert(info.clone(), usize::MAX);
-        let mut session = Session::new(info, &node.acl.primary());
-        session.set_origin(Origin::Primary);
+        node.clients.registry.insert(info.clone(), usize::MAX);
+        let mut session = Session::new(info, &node.clients.acl.primary());
+        session.origin = Origin::Primary;
         session.authenticated = true;
         session.routing = Some(Routing::Redirect);
         session.select(selected);
@@ -154,10 +154,10 @@ impl<'t> Applier<'t> {
             link: self.link.clone(),
         }));
         wire.begin_stream()?;
-        node.append_log.doubt_on_disk();
+        node.files.append_log.doubt_on_disk();
         if History::is_incomplete(&node.keyspace) {
             // `eagledb move` reads this count, which a restart has reset.
-            node.errors.count_unexpected();
+            node.stats.errors.count_unexpected();
             self.go_on_incomplete();
         }
         // The offset at the primary's GETACK, until that offset is synced to disk: a WAITAOF may wait for it.
@@ -165,7 +165,7 @@ impl<'t> Applier<'t> {
         let mut acknowledged = None;
         let mut reported = 0;
         loop {
-            node.halt.sit_out();
+            node.process.debug.sleep.sit_out();
             // Register the waker each time, as an alert wakes it only once.
             let _ = info.poll_alert(&mut Context::from_waker(&waker));
             if info.is_killed() {
@@ -191,7 +191,7 @@ impl<'t> Applier<'t> {
             if self.is_asked {
                 asked_at = asked_at.or(Some(node.keyspace.ring_head()));
             }
-            let on_disk = &node.append_log.on_disk;
+            let on_disk = &node.files.append_log.on_disk;
             let has_synced = asked_at
                 .take_if(|at| on_disk.position() >= Some(*at))
                 .is_some();
@@ -211,7 +211,7 @@ impl<'t> Applier<'t> {
                     false => wire.acknowledge_with(offset, on_disk.position()),
                 };
                 if !self.is_incomplete
-                    && let Some(setup) = node.services().replication.setup().news(&mut reported)
+                    && let Some(setup) = node.replication.setup().news(&mut reported)
                 {
                     let _ = wire.report(offset, &setup);
                 }
@@ -255,11 +255,11 @@ impl<'t> Applier<'t> {
         let mut framing = std::mem::take(&mut self.framing);
         for index in 0..BATCH_MAX {
             // The pages for the rest of a batch may have been read already.
-            if done > BATCH_BYTES_MAX && !node.paging.is_on() {
+            if done > BATCH_BYTES_MAX && !node.storage.paging.is_on() {
                 break;
             }
             let input = &wire.bytes()[done..];
-            if index % disk::STREAM_AHEAD == 0 && node.paging.is_on() {
+            if index % disk::STREAM_AHEAD == 0 && node.storage.paging.is_on() {
                 disk::read_for_stream(&batch, self.session.db, input);
             }
             match self.next(&mut batch, &mut framing, input) {
@@ -332,7 +332,7 @@ impl<'t> Applier<'t> {
     fn check(&mut self, batch: &Batch<'_>, argv: &[&[u8]]) -> io::Result<()> {
         match obstacle::in_request(argv, &batch.config) {
             Some(name) if !batch.config.replication.replica_skip_unknown_commands => {
-                self.thread.node.errors.count_unexpected();
+                self.thread.node.stats.errors.count_unexpected();
                 let text = format!("its stream has {name}, which this server does not have");
                 Err(io::Error::new(ErrorKind::Unsupported, text))
             }
@@ -395,7 +395,7 @@ impl<'t> Applier<'t> {
         if batch.counted.is_some()
             && let Some((slot, usage)) = take_usage(batch, &self.session, bytes.len(), 0)
         {
-            self.thread.node.slot_stats.add(slot, usage);
+            self.thread.node.stats.slot_stats.add(slot, usage);
         }
         let carried = batch.stream.carried().as_ref().expect("it is put back");
         // A request that has found no room is tried again.
@@ -496,7 +496,7 @@ impl<'t> Applier<'t> {
                 && failure::loses_data(argv)
                 && !reply.starts_with(b"-OOM");
             if !tells_of_slots(argv) && !is_repeated {
-                let errors = &self.thread.node.errors;
+                let errors = &self.thread.node.stats.errors;
                 errors.note_unexpected(("replica", "master"), &error, &shown(argv));
             }
         }
@@ -532,8 +532,9 @@ impl<'t> Applier<'t> {
 impl Drop for Applier<'_> {
     fn drop(&mut self) {
         let node = &self.thread.node;
-        self.session.discard(&node.watch, node.keyspace.watchers());
-        node.clients.remove(self.session.info.id);
+        self.session
+            .discard(&node.clients.watch, node.keyspace.watchers());
+        node.clients.registry.remove(self.session.info.id);
     }
 }
 

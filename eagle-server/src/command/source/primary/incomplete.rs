@@ -42,7 +42,10 @@ impl std::error::Error for FailedWrite {}
 /// Marks the copy as incomplete, unless the link has ended.
 pub(super) fn mark(node: &Node, link: &Link) -> io::Result<()> {
     while_followed(node, link, |guard| {
-        let marked = node.history.mark_incomplete(&node.keyspace, guard);
+        let marked = node
+            .replication
+            .history
+            .mark_incomplete(&node.keyspace, guard);
         marked.map_err(io::Error::other)
     })
 }

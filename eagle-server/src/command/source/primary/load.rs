@@ -18,9 +18,10 @@ use super::shortage::Course;
 use crate::command::run::full_pool;
 use crate::command::service::libraries::load_libraries;
 use crate::command::service::saving;
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
 use crate::repl::follow::{Length, Payload};
 use crate::repl::{Identity, Link, nameless};
+use eagle_base::clock::unix_ms;
 use eagle_base::config::topic::DisklessLoad;
 use eagle_core::pmem::MediumKind;
 use eagle_core::store::{Access, DATABASES_MAX, StoreError, TrashLeft};
@@ -71,12 +72,12 @@ pub(super) fn take_over(
             Length::Marked(_) => u64::MAX,
         };
         let shown_bytes = if bytes == u64::MAX { 0 } else { bytes };
-        let is_known = node.history.identity().id == id;
+        let is_known = node.replication.history.identity().id == id;
         let load_guard = match mode {
             DisklessLoad::SwapDb if is_known && !starts_over => {
-                node.loading.begin_aside(shown_bytes, now_s)
+                node.files.loading.begin_aside(shown_bytes, now_s)
             }
-            _ => node.loading.begin(shown_bytes, quiet_bytes, now_s),
+            _ => node.files.loading.begin(shown_bytes, quiet_bytes, now_s),
         };
         node.follow_compression();
         if starts_over {
@@ -93,7 +94,7 @@ pub(super) fn take_over(
         let bytes = io::copy(payload, &mut file)?;
         file.flush()?;
         let file = file.into_inner()?;
-        let load_guard = node.loading.begin(bytes, quiet_bytes, now_s);
+        let load_guard = node.files.loading.begin(bytes, quiet_bytes, now_s);
         node.follow_compression();
         let loaded = match is_empty || bytes < quiet_bytes {
             true => stage_file(node, &file, bytes, payload, &load_guard)?,
@@ -144,8 +145,10 @@ fn stage_long_file(
 fn has_room_for_both(node: &Node, bytes: u64) -> bool {
     let expected = node.keyspace.used_bytes().max(bytes);
     // Require a larger margin if the pool is in memory, because running out of memory would end the whole process, not only the load.
-    let has_memory = matches!(node.opened.0.medium, MediumKind::File | MediumKind::Dax)
-        || available_bytes().is_none_or(|available| available > 2 * expected);
+    let has_memory = matches!(
+        node.storage.opened.0.medium,
+        MediumKind::File | MediumKind::Dax
+    ) || available_bytes().is_none_or(|available| available > 2 * expected);
     has_memory && node.keyspace.headroom().free > expected + expected / 8
 }
 
@@ -234,7 +237,7 @@ fn stage(
     match loaded {
         Ok(loaded) => {
             saving::log_notes(&loaded);
-            node.following.note_origin(&loaded.notes);
+            node.replication.following.note_origin(&loaded.notes);
             saving::note_loaded(node, &loaded, started);
             Ok(loaded)
         }
@@ -285,7 +288,7 @@ fn replace(
     let guard = keyspace.pin();
     let mut worker = keyspace.worker();
     let mut view = keyspace.view(&mut worker, &guard, Access::All, 0);
-    if link.has_ended() || node.following.awaits_promotion() || node.is_damaged() {
+    if link.has_ended() || node.replication.following.awaits_promotion() || node.is_damaged() {
         return Err(io::ErrorKind::Interrupted.into());
     }
     let full = |_: StoreError| full(node);
@@ -293,15 +296,21 @@ fn replace(
     view.adopt_staged().map_err(full)?;
     view.set_catalogue(&catalogue).map_err(full)?;
     for db in 0..DATABASES_MAX as u8 {
-        node.watch.touch_if(db, |_| true);
+        node.clients.watch.touch_if(db, |_| true);
     }
     let commit = |identity: &Identity| view.commit_rebased(offset, &identity.label(selected));
-    let committed = node.history.replace(identity, commit).map_err(full)?;
-    node.append_log.doubt_on_disk();
+    let committed = node
+        .replication
+        .history
+        .replace(identity, commit)
+        .map_err(full)?;
+    node.files.append_log.doubt_on_disk();
     node.tell_caches(|tracking, to| tracking.invalidate_all(None, to));
     for db in 0..DATABASES_MAX as u8 {
-        let keys = node.blocked.keys_of(db);
-        node.blocked.post(keys.into_iter().map(|key| (db, key)));
+        let keys = node.clients.blocked.keys_of(db);
+        node.clients
+            .blocked
+            .post(keys.into_iter().map(|key| (db, key)));
     }
     drop(committed);
     super::lossless::note_replaced(node);

@@ -3,7 +3,7 @@
 use crate::command::service::replication::fsync_claim;
 use crate::node::Node;
 use crate::repl::follow::Wire;
-use eagle_cluster::lossless::{self, Term};
+use eagle_cluster::lossless::Term;
 use eagle_cluster::state::ClusterState;
 use std::io;
 use std::pin::pin;
@@ -21,7 +21,7 @@ const DISK_WAIT_MAX: Duration = Duration::from_millis(100);
 pub(super) fn is_on(node: &Node) -> bool {
     node.cluster
         .as_deref()
-        .is_some_and(|cluster| lossless::gate(cluster).is_on())
+        .is_some_and(|cluster| cluster.gate().is_on())
 }
 
 /// Waits until the primary reports a *term* (its period as the primary under lossless failover) that is not older than the last term this
@@ -69,7 +69,12 @@ pub(super) fn note_full_sync(node: &Node, deletes: bool) {
     if let Some(cluster) = &node.cluster {
         // Do not report the deletion as a loss if this node is the primary of its shard and replicates from a server outside the cluster.
         // An administrator is then replacing the data on purpose, and the shard's replicas will copy the new data.
-        let deletes = deletes && !node.following.link().is_some_and(|it| it.leaves_cluster());
+        let deletes = deletes
+            && !node
+                .replication
+                .following
+                .link()
+                .is_some_and(|it| it.leaves_cluster());
         fsync_claim::withdraw(node);
         cluster.act(|state, _| state.note_full_sync(deletes));
     }
@@ -91,7 +96,7 @@ pub(super) fn offset_to_acknowledge(node: &Node) -> Option<u64> {
             self.0.unpark();
         }
     }
-    let (head, durable) = (node.keyspace.ring_head(), &node.append_log.durable);
+    let (head, durable) = (node.keyspace.ring_head(), &node.files.append_log.durable);
     let is_ready = || !durable.is_awaited() || durable.has(head);
     let began = std::time::Instant::now();
     if !is_ready() {

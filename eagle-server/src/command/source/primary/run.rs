@@ -35,7 +35,7 @@ const LOOK: Duration = Duration::from_millis(10);
 /// Follows the primary until the link is ended.
 pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
     let thread = Rc::new(Thread::new(node.clone()));
-    let is_over = || link.has_ended() || node.shutdown.is_requested();
+    let is_over = || link.has_ended() || node.process.shutdown.is_requested();
     let mut shortage = Shortage::default();
     let (mut refused_snapshots, mut attempts) = (0, 0);
     let mut failures = Failures::default();
@@ -128,7 +128,7 @@ fn await_snapshot(node: &Node, link: &Link, cause: &str, pause: Duration) {
 
 /// Whether the operator has ended the link, or lets the replica go on without the writes that it cannot run.
 fn is_decided(node: &Node, link: &Link, skips: fn(&Node) -> bool) -> bool {
-    link.has_ended() || node.shutdown.is_requested() || skips(node)
+    link.has_ended() || node.process.shutdown.is_requested() || skips(node)
 }
 
 /// Logs an [obstacle] in a snapshot, unless it is the same as before. Only the log names the key.
@@ -165,7 +165,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     let dialing = Dialing {
         source: eagle_cluster::outbound::source(),
         timeout: Duration::from_secs(config.replication.repl_timeout.into()),
-        connector: node.tls.replication_connector(),
+        connector: node.process.tls.replication_connector(),
     };
     let mut wire = Wire::dial(link, dialing)?;
     tracing::info!("MASTER <-> REPLICA sync started");
@@ -199,7 +199,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     let continues = node.keyspace.ring_is_on() && !needs_snapshot;
     let position = continues.then(|| {
         let has = node.keyspace.ring_head();
-        let id = node.history.known_as(has);
+        let id = node.replication.history.known_as(has);
         tracing::info!(
             "Trying a partial resynchronization (request {id}:{}).",
             has + 1
@@ -212,7 +212,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
         None if continues => redis_version(&mut wire)?,
         _ => None,
     };
-    let hands_over = node.failover.phase() == HandoverPhase::InProgress;
+    let hands_over = node.replication.failover.phase() == HandoverPhase::InProgress;
     let answer = ask(&mut wire, position, hands_over)?;
     match answer {
         _ if !hands_over => {}
@@ -227,23 +227,24 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
             tracing::info!("Successful partial resynchronization with master.");
             tracing::info!("MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.");
             if primary.is_some() || version.is_some() {
-                node.following
+                node.replication
+                    .following
                     .note_writer(primary.is_some(), version.as_deref());
             }
             // `+CONTINUE` without an ID confirms the ID that was asked for.
             let id = id.or_else(|| position.map(|(id, _)| id.to_owned()));
             let is_other = id
                 .as_ref()
-                .is_some_and(|id| *id != node.history.identity().id);
+                .is_some_and(|id| *id != node.replication.history.identity().id);
             let selected = History::selected(&node.keyspace).unwrap_or(0);
             note_followed(node, link, id, selected)?;
             if is_other {
                 tracing::info!(
                     "Master replication ID changed to {}",
-                    node.history.identity().id
+                    node.replication.history.identity().id
                 );
                 // This node's replicas learn the new replication ID when they reconnect.
-                for replica in node.replicas.all() {
+                for replica in node.replication.replicas.all() {
                     replica.client.kill();
                 }
             }
@@ -279,7 +280,10 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
         // That file must say that this node has its shard's data before the node acknowledges a write.
         cluster.act(|_, _| ());
     }
-    node.replicas.accounts.note_primary(wire.ends()?.0);
+    node.replication
+        .replicas
+        .accounts
+        .note_primary(wire.ends()?.0);
     let applier = Applier::new(thread, &wire, selected)?;
     thread.lossless.set_linked(term);
     let ended = applier.follow(&mut wire, term.is_some());
@@ -289,7 +293,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     if matches!(&ended, Err(error) if error.kind() == io::ErrorKind::InvalidData) {
         // The primary does not know the new ID, so nothing continues from this offset, not even after a restart.
         while_followed(node, link, |guard| {
-            node.history.renew(&node.keyspace, guard);
+            node.replication.history.renew(&node.keyspace, guard);
             Ok(())
         })?;
     }
@@ -311,12 +315,12 @@ fn keep_copy(node: &Node, wire: &mut Wire, primary: Option<&Ancestry>) -> io::Re
     };
     link.hang_up();
     link.set_phase(LinkPhase::Connect);
-    let is_over = || link.has_ended() || node.shutdown.is_requested();
+    let is_over = || link.has_ended() || node.process.shutdown.is_requested();
     if !is_over() && link.obstacle().as_ref() != Some(&refusal.text) {
         tracing::warn!("No full resynchronization: {}", refusal.text);
         link.set_obstacle(Some(refusal.text));
     }
-    let copies = || node.services().files.kept_copies().len();
+    let copies = || node.files.kept_copies().len();
     let (began, before) = (Instant::now(), copies());
     let is_changed = || copies() < before || refusal.path.exists();
     // Wait before the next attempt, because each attempt makes the primary begin a snapshot. A node with a damaged pool need not wait,
@@ -358,7 +362,11 @@ fn report_primary(node: &Node, wire: &mut Wire) -> io::Result<()> {
 /// offset, so the primary usually need not begin a snapshot.
 fn probe(node: &Node, wire: &mut Wire) -> io::Result<()> {
     let has = node.keyspace.ring_head();
-    match ask(wire, Some((&node.history.known_as(has), has)), false)? {
+    match ask(
+        wire,
+        Some((&node.replication.history.known_as(has), has)),
+        false,
+    )? {
         Answer::Continue(_) | Answer::Full { .. } => Ok(()),
         Answer::Later(reason) => Err(io::Error::other(reason)),
         Answer::Refused(reason) => {
@@ -399,7 +407,10 @@ fn check_identity(node: &Node, wire: &mut Wire) -> io::Result<()> {
 /// Records that the stream is the primary's from here on, with the replication ID `id`.
 fn note_followed(node: &Node, link: &Link, id: Option<String>, selected: u8) -> io::Result<()> {
     while_followed(node, link, |guard| {
-        let followed = node.history.follow(&node.keyspace, guard, id, selected);
+        let followed = node
+            .replication
+            .history
+            .follow(&node.keyspace, guard, id, selected);
         followed.map_err(io::Error::other)
     })
 }

@@ -9,7 +9,7 @@ use crate::peer::{Info, Peer};
 use eagle_cluster::SlotSet;
 use eagle_core::store::key_slot;
 use eagle_core::text::human_bytes::human_bytes;
-use eagle_rdb::module_value::AnyValue;
+use eagle_rdb::Value;
 use std::collections::BTreeSet;
 
 /// The default of `proto-max-bulk-len`, for a server that does not show its settings.
@@ -71,7 +71,7 @@ impl<'a> NewPrimaries<'a> {
         key: &[u8],
         expires_at_ms: Option<u64>,
         encoded: &[u8],
-        value: &AnyValue<'_>,
+        value: &Value<'_>,
     ) -> Result<(), Failure> {
         let is_rehearsal = self.is_rehearsal;
         let owner = self.owner(key);

@@ -13,7 +13,6 @@ use eagle_base::clock::unix_ms;
 use eagle_cluster::SlotSet;
 use eagle_core::resp::{Protocol, Reply, Writer};
 use eagle_core::store::key_slot;
-use eagle_rdb::module_value::AnyValue;
 use eagle_rdb::{Value, Versions, dump};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -238,8 +237,8 @@ impl<'a> OldPrimary<'a> {
         }
         let unreadable = |error: dump::DumpError| format!("its value cannot be read: {error}");
         let encoded = dump::open_of(Versions::Any, &payload).map_err(unreadable)?;
-        let value = dump::read_any_unchecked(&payload).map_err(unreadable)?;
-        if let AnyValue::Redis(Value::Stream(_)) | AnyValue::Produced(..) = value {
+        let value = dump::read_unchecked(&payload).map_err(unreadable)?;
+        if let Value::Stream(..) = value {
             self.streams.insert((db, key.to_vec()));
         }
         let ttl_ms = u64::try_from(ttl_ms).ok();

@@ -3,7 +3,6 @@
 
 use crate::outcome::{Failure, fail};
 use eagle_rdb::Value;
-use eagle_rdb::module_value::AnyValue;
 use std::borrow::Cow;
 
 /// No further elements are added to a request once it has this many bytes.
@@ -19,7 +18,7 @@ type Elements<'v> = Box<dyn Iterator<Item = Element<'v>> + 'v>;
 
 /// Returns the reason why `value` cannot be sent in several requests, or `None` if it can. `argument_bytes_max` is the length of the longest
 /// argument that the receiving server accepts.
-pub(super) fn obstacle(value: &AnyValue<'_>, argument_bytes_max: u64) -> Option<&'static str> {
+pub(super) fn obstacle(value: &Value<'_>, argument_bytes_max: u64) -> Option<&'static str> {
     let Some((_, mut elements)) = elements_of(value) else {
         return Some("only lists, sets, sorted sets and hashes can be sent in pieces");
     };
@@ -33,7 +32,7 @@ pub(super) fn obstacle(value: &AnyValue<'_>, argument_bytes_max: u64) -> Option<
 /// two requests, and the next request would create it again without an expiry time.
 pub(super) fn send(
     key: &[u8],
-    value: &AnyValue<'_>,
+    value: &Value<'_>,
     expires_at_ms: Option<u64>,
     sink: Sink<'_>,
 ) -> Result<(), Failure> {
@@ -59,7 +58,7 @@ pub(super) fn send(
         words.extend(piece.iter().map(|word| &word[..]));
         sink(&words)?;
     }
-    if let AnyValue::Redis(Value::TimedHash(fields)) = value {
+    if let Value::TimedHash(fields) = value {
         for (field, _, at_ms) in fields {
             if let Some(at_ms) = at_ms.map(|at_ms| at_ms.to_string()) {
                 sink(&[
@@ -80,10 +79,7 @@ pub(super) fn send(
 }
 
 /// The command that adds elements to a value of this type, and the elements; `None` if the type has no such command.
-fn elements_of<'v>(value: &'v AnyValue<'v>) -> Option<(&'static str, Elements<'v>)> {
-    let AnyValue::Redis(value) = value else {
-        return None;
-    };
+fn elements_of<'v>(value: &'v Value<'v>) -> Option<(&'static str, Elements<'v>)> {
     let alone = |word: &'v Cow<'v, [u8]>| (Cow::Borrowed(&word[..]), None);
     let pair = |field: &'v [u8], text: &'v [u8]| (Cow::Borrowed(field), Some(text));
     let found: (&str, Elements<'v>) = match value {
@@ -106,7 +102,9 @@ fn elements_of<'v>(value: &'v AnyValue<'v>) -> Option<(&'static str, Elements<'v
             let pairs = fields.iter().map(move |it| pair(&it.0, &it.1));
             ("HSET", Box::new(pairs))
         }
-        Value::PackedString(_) | Value::Stream(_) | Value::Array(_) => return None,
+        Value::PackedString(_) | Value::Stream(..) | Value::Array(_) | Value::Module(_) => {
+            return None;
+        }
     };
     Some(found)
 }

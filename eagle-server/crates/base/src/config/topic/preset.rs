@@ -99,10 +99,5 @@ fn cache_log_bytes(maxmemory: u64) -> u64 {
 
 fn bus_secret(password: &Secret) -> Secret {
     let digest = Sha256::new_with_prefix("eagledb bus ").chain_update(password.as_bytes());
-    let hex: String = digest
-        .finalize()
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
-    hex.as_bytes().into()
+    hex::encode(digest.finalize()).as_bytes().into()
 }

@@ -571,11 +571,9 @@ fn value_id(key: &Key, value: &[u8]) -> u64 {
 
 /// The rule that gives a user this `requirepass`.
 pub(super) fn password_rule(password: &[u8]) -> String {
-    let hash = Sha256::digest(password);
-    let digits = hash.iter().map(|byte| format!("{byte:02x}"));
     match password.is_empty() {
         true => "nopass".to_owned(),
-        false => std::iter::once("#".to_owned()).chain(digits).collect(),
+        false => format!("#{}", hex::encode(Sha256::digest(password))),
     }
 }
 

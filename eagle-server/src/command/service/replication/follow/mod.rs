@@ -22,15 +22,21 @@ pub(crate) fn lacks_data(node: &Node) -> bool {
     History::is_incomplete(&node.keyspace)
         || node.is_damaged()
         || node.is_replacing_pool()
-        || node.following.link().is_some_and(|link| has_nothing(&link))
+        || node
+            .replication
+            .following
+            .link()
+            .is_some_and(|link| has_nothing(&link))
 }
 
 /// Records what a client has written here, if this node is a replica.
 #[inline]
 pub(in crate::command) fn note_written(cx: &Context<'_>, request: &Request<'_>) {
-    if cx.node.following.is_replica() && request.entry.has(Flags::WRITE) && cx.origin().is_client()
+    if cx.node.replication.following.is_replica()
+        && request.entry.has(Flags::WRITE)
+        && cx.origin().is_client()
     {
-        cx.node.append_log.note_unlogged_write();
+        cx.node.files.append_log.note_unlogged_write();
         own_keys::note(cx.node, &cx.view, cx.db(), request);
     }
 }

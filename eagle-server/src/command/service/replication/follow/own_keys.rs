@@ -4,8 +4,9 @@
 use crate::command::notify::deliver::publish_expired;
 use crate::command::request::Request;
 use crate::command::request::blocking::post_ready;
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
 use crate::repl::OwnKey;
+use eagle_base::clock::unix_ms;
 use eagle_core::store::{Access, View, Worker, key_slot};
 use std::ops::Bound;
 
@@ -19,7 +20,11 @@ pub(in crate::command) fn note(node: &Node, view: &View<'_>, db: u8, request: &R
             .find(db, key)
             .is_some_and(|entry| entry.ttl_at().is_some())
         {
-            node.following.own_keys.lock().insert((db, key.into()));
+            node.replication
+                .following
+                .own_keys
+                .lock()
+                .insert((db, key.into()));
         }
     }
 }
@@ -27,8 +32,8 @@ pub(in crate::command) fn note(node: &Node, view: &View<'_>, db: u8, request: &R
 /// Deletes those that have expired, starting after the key where the last call ended. Called periodically.
 pub fn expire_own(node: &Node, worker: &mut Worker, after: &mut Option<OwnKey>) {
     let own: Vec<OwnKey> = {
-        let mut keys = node.following.own_keys.lock();
-        if !node.following.is_replica() {
+        let mut keys = node.replication.following.own_keys.lock();
+        if !node.replication.following.is_replica() {
             // On a primary they expire like all others.
             keys.clear();
         }
@@ -52,7 +57,7 @@ fn expire(node: &Node, worker: &mut Worker, db: u8, key: &[u8]) {
     let is_timed = view
         .find(db, key)
         .is_some_and(|entry| entry.ttl_at().is_some());
-    if is_timed || !node.following.is_replica() {
+    if is_timed || !node.replication.following.is_replica() {
         return;
     }
     if view.met_expired() && view.remove(db, key).is_ok() {
@@ -60,5 +65,9 @@ fn expire(node: &Node, worker: &mut Worker, db: u8, key: &[u8]) {
         post_ready(node, &committed);
         publish_expired(node, None, &committed);
     }
-    node.following.own_keys.lock().remove(&(db, key.into()));
+    node.replication
+        .following
+        .own_keys
+        .lock()
+        .remove(&(db, key.into()));
 }

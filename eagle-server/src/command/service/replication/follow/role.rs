@@ -6,10 +6,11 @@
 use crate::command::request::blocking;
 use crate::command::service::replication::ancestry;
 use crate::command::service::{append_log, foreign_keys, replacement, sentinel};
-use crate::node::{Node, unix_ms};
+use crate::node::Node;
 use crate::repl::History;
 use crate::repl::Link;
 use crate::session::PausedBy;
+use eagle_base::clock::unix_ms;
 use eagle_base::config::special::PrimaryAddress;
 use eagle_base::process::threads;
 use eagle_cluster::Cluster;
@@ -23,13 +24,13 @@ use std::time::Duration;
 /// Makes this node a replica of `primary`. The caller has locked all slots. `keeps_copy`: `primary` continues the data
 /// of the node that was followed before.
 pub fn become_replica(node: &Arc<Node>, primary: PrimaryAddress, keeps_copy: bool) {
-    let link = node.following.follow(primary, keeps_copy);
+    let link = node.replication.following.follow(primary, keeps_copy);
     take_link(node, link);
 }
 
 /// Makes this node a replica of `primary` because of REPLICAOF or FAILOVER. A cluster node still stays the primary of its own shard.
 pub(crate) fn become_replica_by_order(node: &Arc<Node>, primary: PrimaryAddress) {
-    let link = node.following.follow(primary, false);
+    let link = node.replication.following.follow(primary, false);
     link.leaves_cluster.store(node.cluster.is_some(), Relaxed);
     take_link(node, link);
 }
@@ -55,32 +56,32 @@ const SLOTS_WAIT_MAX: Duration = Duration::from_millis(10);
 /// Takes the role that the cluster has given to this node, if there is a new one and no slot is held for long. Call it
 /// without any slot locked.
 pub fn follow_cluster(node: &Arc<Node>) {
-    if !node.following.is_recast() {
+    if !node.replication.following.is_recast() {
         return;
     }
-    let Some(mut turn) = node.services().turns.role.try_lock_for(SLOTS_WAIT_MAX) else {
+    let Some(mut turn) = node.storage.turns.role.try_lock_for(SLOTS_WAIT_MAX) else {
         return;
     };
     // Check again that the change of role is still pending, because another thread may have made it meanwhile. If we joined the lock queue
     // after that, nothing would remove us from the queue again.
-    if !node.following.is_recast() {
+    if !node.replication.following.is_recast() {
         return;
     }
     let Some(locks) = (node.keyspace).try_lock_in_turn(&mut turn, Access::All, SLOTS_WAIT_MAX)
     else {
         return;
     };
-    let Some(recast) = node.following.take_recast() else {
-        return node.following.end_recast();
+    let Some(recast) = node.replication.following.take_recast() else {
+        return node.replication.following.end_recast();
     };
-    let was_replica = node.following.is_replica();
+    let was_replica = node.replication.following.is_replica();
     match recast.primary {
         Some(primary) => {
-            if node.failover.end().is_some() {
+            if node.replication.failover.end().is_some() {
                 tracing::info!("Aborting failover, as the cluster has replaced this primary");
-                node.pause.end(PausedBy::Failover);
+                node.clients.pause.end(PausedBy::Failover);
             }
-            let link = node.following.link();
+            let link = node.replication.following.link();
             if link.is_none_or(|link| link.primary != primary || link.leaves_cluster()) {
                 ancestry::note_new_primary(node, was_replica);
                 if !was_replica {
@@ -89,13 +90,15 @@ pub fn follow_cluster(node: &Arc<Node>) {
                 become_replica(node, primary, recast.keeps_copy);
             }
         }
-        None if node.following.is_replica() => become_primary(node, &node.keyspace.pin()),
+        None if node.replication.following.is_replica() => {
+            become_primary(node, &node.keyspace.pin())
+        }
         None => {}
     }
-    if was_replica != node.following.is_replica() {
+    if was_replica != node.replication.following.is_replica() {
         sentinel::note_new_role(node);
     }
-    node.following.end_recast();
+    node.replication.following.end_recast();
     drop(locks);
     if recast.flush {
         empty(node);
@@ -141,19 +144,22 @@ pub fn start(node: &Node) {
     match primary {
         Some(primary) => {
             let was_replica = History::selected(&node.keyspace).is_some();
-            node.following.follow_again(primary, was_replica);
+            node.replication
+                .following
+                .follow_again(primary, was_replica);
         }
         // The node was promoted, but it stopped before it could take a new replication ID. Take that ID now.
         None if History::selected(&node.keyspace).is_some() => {
-            (node.history).start_term(&node.keyspace, ancestry::cause_of_promotion(node));
+            (node.replication.history)
+                .start_term(&node.keyspace, ancestry::cause_of_promotion(node));
         }
-        None => node.history.begin(&node.keyspace),
+        None => node.replication.history.begin(&node.keyspace),
     }
 }
 
 /// Starts a thread that follows `link`, once the previous one has ended.
 pub fn begin(node: &Arc<Node>, link: Arc<Link>) {
-    node.following.keep_thread(|before| {
+    node.replication.following.keep_thread(|before| {
         // The new thread first waits for the previous replication thread. Give it shared access to that thread's handle instead of moving
         // the handle. If the new thread cannot be started, the handle is then still there for the next attempt.
         let before = Arc::new(Mutex::new(before));
@@ -161,12 +167,9 @@ pub fn begin(node: &Arc<Node>, link: Arc<Link>) {
         let started = threads::start("replica", move || {
             let previous = previous.lock().take();
             let _ = previous.map(JoinHandle::join);
-            (own.sources.follow_primary)(&own, &link);
+            (own.process.sources.follow_primary)(&own, &link);
         });
-        let was_lacking = node
-            .services()
-            .replication
-            .set_lacks_follower(started.is_err());
+        let was_lacking = node.replication.set_lacks_follower(started.is_err());
         started.map(Some).unwrap_or_else(|error| {
             if !was_lacking {
                 tracing::warn!("Can't start the replication thread: {error}");
@@ -178,13 +181,13 @@ pub fn begin(node: &Arc<Node>, link: Arc<Link>) {
 
 /// Starts the replication thread if [`begin`] failed to start it because the system refused a thread. Call this periodically.
 pub(crate) fn begin_again(node: &Arc<Node>) {
-    if !node.services().replication.lacks_follower() {
+    if !node.replication.lacks_follower() {
         return;
     }
     // Lock any one slot, because the node's role cannot change while a slot is locked.
     if let Some(_locks) = node.keyspace.try_lock(Access::Slots(&[0]), Duration::ZERO)
-        && node.services().replication.lacks_follower()
-        && let Some(link) = node.following.link()
+        && node.replication.lacks_follower()
+        && let Some(link) = node.replication.following.link()
     {
         begin(node, link);
     }
@@ -197,17 +200,19 @@ pub fn become_primary(node: &Node, guard: &Guard) {
         // old pool, and then gets its role from the cluster.
         return replacement::give_up(node);
     }
-    node.following.stop();
+    node.replication.following.stop();
     append_log::pause_until_base(node);
-    if node.append_log.is_on() && node.append_log.lacks_writes() {
+    if node.files.append_log.is_on() && node.files.append_log.lacks_writes() {
         // The writes of a writable replica's own clients now belong to the shard's data.
-        node.append_log.schedule_rewrite(false);
+        node.files.append_log.schedule_rewrite(false);
     }
     note_configured(node, None);
     let cause = ancestry::cause_of_promotion(node);
-    node.history.begin_term(&node.keyspace, guard, cause);
+    node.replication
+        .history
+        .begin_term(&node.keyspace, guard, cause);
     // They learn the new replication ID when they reconnect.
-    for replica in node.replicas.all() {
+    for replica in node.replication.replicas.all() {
         replica.client.kill();
     }
 }

@@ -1,12 +1,11 @@
-//! MurmurHash2 in its 64-bit form, with the seed of Redis.
+//! Austin Appleby's MurmurHash64A, which fixes the places of items in HyperLogLogs and in the filters of Redis's modules.
 
-const SEED: u64 = 0xadc8_3b19;
-const FACTOR: u64 = 0xc6a4_a793_5bd1_e995;
+pub const FACTOR: u64 = 0xc6a4_a793_5bd1_e995;
 const SHIFT: u32 = 47;
 
-/// The hash of an element.
-pub(super) fn hash(element: &[u8]) -> u64 {
-    let mut hash = SEED ^ (element.len() as u64).wrapping_mul(FACTOR);
+#[inline]
+pub fn murmur_64(element: &[u8], seed: u64) -> u64 {
+    let mut hash = seed ^ (element.len() as u64).wrapping_mul(FACTOR);
     let (words, rest) = element.as_chunks::<8>();
     for word in words {
         let mut word = u64::from_le_bytes(*word).wrapping_mul(FACTOR);

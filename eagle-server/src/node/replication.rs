@@ -1,12 +1,27 @@
-//! Replication state that is stored here because the types in `repl` are part of the released API, and cannot get new fields.
+//! The state of replication, as a primary and as a replica.
 
+use super::archiving::Archiving;
 use crate::repl::ancestry::Ancestry;
 use crate::repl::setup::OwnSetup;
+use crate::repl::{Failover, Following, History, Replicas, Syncs};
+use eagle_base::clock::steady_s;
+use eagle_core::store::Keyspace;
 use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-#[derive(Default)]
-pub(crate) struct Replication {
+pub struct Replication {
+    /// The replication IDs and their offsets (INFO `master_replid`).
+    pub history: History,
+    /// The primary this node follows, if any.
+    pub following: Following,
+    /// The state of FAILOVER.
+    pub failover: Failover,
+    /// The replicas of this node.
+    pub replicas: Arc<Replicas>,
+    /// Snapshots for full synchronisation of replicas.
+    pub syncs: Syncs,
+    pub archiving: Archiving,
     ancestry: Mutex<AncestryFile>,
     is_deposed: AtomicBool,
     has_changed_shard: AtomicBool,
@@ -29,6 +44,24 @@ pub(crate) struct AncestryFile {
 }
 
 impl Replication {
+    pub fn new(keyspace: &Keyspace) -> Replication {
+        Replication {
+            history: History::open(keyspace),
+            replicas: Arc::new(Replicas::new(steady_s())),
+            following: Default::default(),
+            failover: Default::default(),
+            syncs: Default::default(),
+            archiving: Default::default(),
+            ancestry: Default::default(),
+            is_deposed: Default::default(),
+            has_changed_shard: Default::default(),
+            lacks_follower: Default::default(),
+            fsynced_from: Default::default(),
+            oversized_backlog_bytes: Default::default(),
+            setup: Default::default(),
+        }
+    }
+
     pub fn ancestry(&self) -> MutexGuard<'_, AncestryFile> {
         self.ancestry.lock()
     }
