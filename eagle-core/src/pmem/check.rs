@@ -56,6 +56,7 @@ pub struct CheckReport {
 
 impl CheckReport {
     /// Whether nothing is wrong.
+    #[cfg(test)]
     pub fn is_sound(&self) -> bool {
         self.leaked.count == 0
             && self.dangling.count == 0

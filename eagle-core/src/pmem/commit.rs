@@ -144,13 +144,14 @@ impl Tx<'_> {
                     && !stores.iter().any(|store| store.covers(at)))
     }
 
-    /// Makes the transaction permanent together with a record of the log ring, if there is a ring. Returns the ring's
-    /// head after the record. Cannot fail; waits while a reader of the ring holds what would be overwritten.
+    /// Like [`Tx::commit_logged_in_place`], and consumes the transaction.
+    #[cfg(any(test, feature = "testing"))]
     pub fn commit_logged(mut self, record: &RingRecord<'_>) -> Option<u64> {
         self.commit_logged_in_place(record)
     }
 
-    /// Like [`Tx::commit_logged`], and leaves an empty transaction.
+    /// Makes the transaction permanent together with a record of the log ring, if there is a ring, and leaves an empty transaction. Returns
+    /// the ring's head after the record. Cannot fail; waits while a reader of the ring holds what would be overwritten.
     pub(crate) fn commit_logged_in_place(&mut self, record: &RingRecord<'_>) -> Option<u64> {
         let medium = self.medium();
         if self.is_empty() {

@@ -20,13 +20,14 @@ mod site;
 
 pub use site::Site;
 
+#[cfg(test)]
+use super::sim::Recorder;
 use super::{
     MediumKind, Offset, dax,
     layout::FRAME_BYTES,
     map::Mapping,
     paging::{Pager, Paging, PagingCounts},
     seals::{Damaged, Pass, Sealer, Seals},
-    sim::{Part, Recorder},
 };
 use crate::sync::prefetch;
 use parking_lot::Mutex;
@@ -46,6 +47,7 @@ const LONG_BYTES_MIN: usize = 256 << 10;
 enum Mode {
     Coherent,
     Dax(dax::WriteBack),
+    #[cfg(test)]
     Recorded,
 }
 
@@ -68,6 +70,7 @@ pub struct Medium {
     /// Made when it is first turned on.
     paging: OnceLock<Box<Paging>>,
     mode: Mode,
+    #[cfg(test)]
     recorder: Option<Recorder>,
 }
 
@@ -92,11 +95,13 @@ impl Medium {
             seals,
             paging: OnceLock::new(),
             mode,
+            #[cfg(test)]
             recorder: None,
         })
     }
 
     /// The same medium, recorded by the simulator from now on.
+    #[cfg(test)]
     pub fn recorded_by(self, recorder: Recorder) -> Medium {
         Medium {
             mode: Mode::Recorded,
@@ -108,6 +113,7 @@ impl Medium {
     /// The kind of medium.
     pub fn kind(&self) -> MediumKind {
         match self.mode {
+            #[cfg(test)]
             Mode::Recorded => MediumKind::Simulated,
             _ => self.map.kind(),
         }
@@ -703,11 +709,14 @@ impl Medium {
         }
         self.check_bounds(at, len);
         let start = self.map.base().wrapping_add(at.raw() as usize);
-        match (self.mode, &self.recorder) {
-            (Mode::Dax(write_back), _) => write_back.lines(start, len),
-            (_, Some(recorder)) => recorder.flush(at.raw(), len as u64, site),
-            (_, None) => {}
+        if let Mode::Dax(write_back) = self.mode {
+            write_back.lines(start, len);
         }
+        #[cfg(test)]
+        if let Some(recorder) = &self.recorder {
+            recorder.flush(at.raw(), len as u64, site);
+        }
+        let _ = site;
     }
 
     /// Everything flushed before is persistent before anything stored after this. On coherent media: everything stored
@@ -715,32 +724,28 @@ impl Medium {
     #[inline]
     pub fn fence(&self, site: Site) {
         compiler_fence(Ordering::SeqCst);
-        match (self.mode, &self.recorder) {
-            (Mode::Coherent, _) => {}
-            (Mode::Dax(_), _) => dax::drain(),
-            (_, Some(recorder)) => recorder.fence(site),
-            (_, None) => {}
+        if let Mode::Dax(_) = self.mode {
+            dax::drain();
         }
+        #[cfg(test)]
+        if let Some(recorder) = &self.recorder {
+            recorder.fence(site);
+        }
+        let _ = site;
         compiler_fence(Ordering::SeqCst);
     }
 
+    /// Tells the simulator of a store.
     #[inline]
     fn record(&self, at: Offset, len: usize) {
-        if self.mode == Mode::Recorded {
-            self.record_words(at, len);
+        #[cfg(test)]
+        if let Some(recorder) = &self.recorder {
+            let last = (at.raw() + len as u64).next_multiple_of(8);
+            for position in (at.raw() & !7..last).step_by(8) {
+                recorder.store(position, self.peek(Offset::from_raw(position)));
+            }
         }
-    }
-
-    #[cold]
-    fn record_words(&self, at: Offset, len: usize) {
-        let Some(recorder) = &self.recorder else {
-            return;
-        };
-        let first = at.raw() & !7;
-        let last = (at.raw() + len as u64).next_multiple_of(8);
-        for position in (first..last).step_by(8) {
-            recorder.store(position, self.peek(Offset::from_raw(position)));
-        }
+        let _ = (at, len);
     }
 
     /// Whether the simulator must leave out this part of a step. The step is identified by the calling place in the
@@ -760,12 +765,25 @@ impl Medium {
     /// Whether the simulator must lose log entries.
     #[inline]
     pub fn loses_log_entries(&self) -> bool {
-        self.mode == Mode::Recorded
-            && self
-                .recorder
-                .as_ref()
-                .is_some_and(Recorder::loses_log_entries)
+        #[cfg(test)]
+        if let Some(recorder) = &self.recorder {
+            return recorder.loses_log_entries();
+        }
+        false
     }
+}
+
+/// A part of a transaction's step that a mutation test can leave out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Part {
+    /// The log entry of a store, an allocation or a block that is freed.
+    Entry,
+    /// The fence between that entry and the store.
+    Fence,
+    /// The flush of what was stored.
+    Flush,
+    /// The whole step: a publish, or the freeing of a block.
+    Whole,
 }
 
 /// Splits `len` bytes from `at` on: how many are before the first whole word, and how many whole words follow.

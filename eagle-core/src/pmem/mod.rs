@@ -69,7 +69,9 @@ pub mod ring;
 mod ring_tests;
 mod room;
 mod seals;
+#[cfg(test)]
 pub mod sim;
+#[cfg(test)]
 mod sim_image;
 mod slab;
 mod space;
@@ -103,6 +105,7 @@ pub use ptr::{GRANULE, GRANULE_BITS, Offset};
 pub use ring::{ANY_STATE, Lapped, Rebased, RingReader, RingRecord, RingState};
 pub use room::{Headroom, Lack};
 pub use seals::{Damaged, try_undamaged};
+#[cfg(test)]
 pub use sim::Sim;
 pub(crate) use steps::Steps;
 pub use summary::{Summary, closing_note, distrust, is_unstored, rename};

@@ -9,6 +9,8 @@
 //!
 //! Nothing is written before everything that recovery relies on has been checked.
 
+#[cfg(test)]
+use super::sim::Sim;
 use super::{
     Offset, OpenError, Pool,
     alloc::Heap,
@@ -22,7 +24,6 @@ use super::{
     pool::MediumKind,
     recovery,
     seals::{Damaged, HeadSums, renew_lanes, try_undamaged},
-    sim::Sim,
     space::{self, allocate_page_table},
     summary::mark_unstored,
     superblock::{Copies, Superblock},
@@ -66,16 +67,8 @@ pub struct OpenReport {
     pub created: bool,
     /// The pool was not closed; its logs were replayed.
     pub recovered: bool,
-    /// Transactions that were undone.
-    pub rolled_back: usize,
-    /// Transactions that had committed and were completed.
-    pub rolled_forward: usize,
     /// The kind of memory that holds the pool.
     pub medium: MediumKind,
-    /// Identity of the pool.
-    pub pool_id: [u8; 16],
-    /// Number of lanes.
-    pub lanes: usize,
 }
 
 /// See [`Pool::open`].
@@ -347,6 +340,7 @@ pub(super) fn is_outdated(medium: &Medium, superblock: &Superblock) -> bool {
 }
 
 /// See [`Pool::simulated`].
+#[cfg(test)]
 pub(super) fn simulated(sim: &Sim) -> Result<(Pool, OpenReport), OpenError> {
     let options = PoolOptions {
         path: None,
@@ -422,22 +416,10 @@ fn assemble(
     superblock.closing_note = 0;
     write_superblock(&medium, &mut superblock).map_err(io)?;
     recovery::recover(&medium, geometry, &logs);
-    let (mut rolled_back, mut rolled_forward) = (0, 0);
-    for log in logs.iter().filter(|log| !log.is_empty()) {
-        *if log.is_committed() {
-            &mut rolled_forward
-        } else {
-            &mut rolled_back
-        } += 1;
-    }
     let report = OpenReport {
         created: found == Found::Created,
         recovered,
-        rolled_back,
-        rolled_forward,
         medium: medium.kind(),
-        pool_id: superblock.pool_id,
-        lanes: geometry.lanes(),
     };
     let heap = Heap::new(medium, geometry, mapped, pages_max as u32).map_err(OpenError::Damaged)?;
     let pool = Pool::assemble(heap, superblock).map_err(OpenError::Damaged)?;

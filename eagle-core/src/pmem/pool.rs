@@ -1,6 +1,8 @@
 //! The pool as the store layer sees it: reading, lanes, closing, and space usage. For opening it, see
 //! [`open`](super::open).
 
+#[cfg(test)]
+use super::sim::Sim;
 use super::{
     Headroom, Lack, Lane, Offset, OpenError, OpenReport, OutOfSpace, PoolOptions, SparseSlab,
     Sparsest, Tx,
@@ -9,13 +11,12 @@ use super::{
     file_id::FileId,
     lane::LaneState,
     lanes::Lanes,
-    layout::{FRAME_BYTES, PAGE_BYTES, ROOT, ROOT_BYTES},
+    layout::{FRAME_BYTES, PAGE_BYTES, ROOT},
     medium::Medium,
     open,
     pool_disk::{DiskState, DiskWatch},
     reserve::Draw,
     ring::Ring,
-    sim::Sim,
     superblock::Superblock,
 };
 use crate::sync::Guard;
@@ -107,9 +108,6 @@ pub struct Pool {
 }
 
 impl Pool {
-    /// Bytes of the root area.
-    pub const ROOT_BYTES: u64 = ROOT_BYTES;
-
     /// Largest block in bytes.
     pub const BLOCK_BYTES_MAX: usize = 1 << 30;
 
@@ -121,6 +119,7 @@ impl Pool {
 
     /// Opens the pool on a simulated medium, or creates one if that is empty. Like DAX, the medium is trusted whatever
     /// has happened to it.
+    #[cfg(test)]
     pub fn simulated(sim: &Sim) -> Result<(Pool, OpenReport), OpenError> {
         open::simulated(sim)
     }

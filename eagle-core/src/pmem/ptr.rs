@@ -30,23 +30,10 @@ impl Offset {
         Offset(raw)
     }
 
-    /// The position of a granule, as kept in 40 bits of a slot word.
-    #[inline]
-    pub const fn from_granule(granule: u64) -> Offset {
-        Offset(granule * GRANULE)
-    }
-
     /// Bytes from the start of the pool.
     #[inline]
     pub const fn raw(self) -> u64 {
         self.0
-    }
-
-    /// The granule number. The offset must be a multiple of eight.
-    #[inline]
-    pub const fn granule(self) -> u64 {
-        debug_assert!(self.0.is_multiple_of(GRANULE));
-        self.0 / GRANULE
     }
 
     /// Whether this refers to nothing.
@@ -66,20 +53,5 @@ impl Offset {
 impl fmt::Debug for Offset {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "@{:#x}", self.0)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn granules_and_bytes_agree() {
-        let at = Offset::from_raw(8 * 77);
-        assert_eq!(at.granule(), 77);
-        assert_eq!(Offset::from_granule(77), at);
-        assert_eq!(at.plus(8), Offset::from_granule(78));
-        assert!(Offset::NULL.is_null() && !at.is_null());
-        assert_eq!(format!("{at:?}"), "@0x268");
     }
 }

@@ -43,11 +43,6 @@ impl LaneLog {
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
-
-    /// Whether its transaction had committed.
-    pub fn is_committed(&self) -> bool {
-        self.committed
-    }
 }
 
 /// Reads and checks the logs of all lanes and the page table. Changes nothing.

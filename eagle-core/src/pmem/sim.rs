@@ -18,6 +18,7 @@
 use std::collections::BTreeSet;
 
 use super::layout::{LANE_BYTES, LANE_HEADER_BYTES, LANES};
+pub use super::medium::Part;
 use super::medium::Site;
 pub use super::sim_image::Image;
 use super::sim_image::{ByLine, LINE_BYTES};
@@ -42,21 +43,8 @@ pub enum Muted {
     Fences(Site),
     /// All log entries.
     LogEntries,
-    /// A part of what one place in the source requests from a transaction. Tests only.
+    /// A part of what one place in the source requests from a transaction.
     Step(Part, Place),
-}
-
-/// A part of a transaction's step that a mutation test can leave out.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Part {
-    /// The log entry of a store, an allocation or a block that is freed.
-    Entry,
-    /// The fence between that entry and the store.
-    Fence,
-    /// The flush of what was stored.
-    Flush,
-    /// The whole step: a publish, or the freeing of a block.
-    Whole,
 }
 
 /// A place in the source: file, line, column.
@@ -67,7 +55,6 @@ struct Trace {
     events: Vec<Event>,
     muted: Option<Muted>,
     /// The steps that were requested, and the number of events before the first time.
-    #[cfg(test)]
     steps: BTreeMap<(Part, Place), usize>,
 }
 
@@ -121,7 +108,6 @@ impl Recorder {
     }
 
     /// Records a step. Returns whether its part must be left out.
-    #[cfg(test)]
     pub(super) fn leaves_out(&self, part: Part, place: Place) -> bool {
         let mut trace = self.trace();
         let events = trace.events.len();
@@ -194,14 +180,12 @@ impl Sim {
     }
 
     /// The recorded steps, by the place in the source that requested them, and the point of the first time.
-    #[cfg(test)]
     pub(crate) fn steps(&self) -> BTreeMap<(Part, Place), usize> {
         self.recorder.trace().steps.clone()
     }
 
     /// Which lines each fence has made persistent, and how many stores came before it. This is all that flushes and
     /// fences do: two records of the same stores that agree in this allow the same images everywhere.
-    #[cfg(test)]
     pub(crate) fn order_of_persistence(&self) -> PersistenceOrder {
         let (mut stores, mut order) = (Vec::new(), BTreeSet::new());
         let mut pending = ByLine::<usize>::default();

@@ -19,9 +19,8 @@ use super::{
     lane::LaneState,
     layout::{PAGE_BYTES, PageEntry},
     log::{self, LogEntry, LogEntryKind, Name},
-    medium::{Medium, Site},
+    medium::{Medium, Part, Site},
     reserve::Draw,
-    sim::Part,
 };
 use crate::sync::Guard;
 use std::sync::atomic::Ordering;
@@ -102,13 +101,9 @@ impl<'p> Tx<'p> {
     }
 
     /// The pool.
+    #[cfg(test)]
     pub fn pool(&self) -> &'p Pool {
         self.pool
-    }
-
-    /// The guard that keeps everything visible to this transaction from being reused.
-    pub fn guard(&self) -> &'p Guard {
-        self.guard
     }
 
     #[inline]
@@ -460,12 +455,6 @@ impl<'p> Tx<'p> {
         }
         self.publish = Some((at, value));
         Ok(())
-    }
-
-    /// Whether a publish is waiting.
-    #[inline]
-    pub fn has_pending_publish(&self) -> bool {
-        self.publish.is_some()
     }
 
     /// Executes a waiting publish as an ordinary logged store.

@@ -245,9 +245,8 @@ mod tests {
                 writer.finish_set(header, elements.len());
             }
             Reply::Push(elements) => {
-                let header = writer.deferred();
+                writer.push(elements.len());
                 all(elements, writer);
-                writer.finish_push(header, elements.len());
             }
             Reply::Double(value) => writer.double(*value),
             Reply::Bool(value) => writer.bool(*value),

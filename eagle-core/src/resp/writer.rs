@@ -458,11 +458,6 @@ impl Writer {
         self.finish(header, self.set_marker(), len);
     }
 
-    /// Finishes a reserved header: a push message of `len` elements.
-    pub fn finish_push(&mut self, header: Deferred, len: usize) {
-        self.finish(header, self.in_resp3(b'>'), len);
-    }
-
     /// Writes the header at the end of the room reserved for it. Then it closes the gap before the header by moving
     /// the shorter side: what comes before, or what comes after. So a large reply at the start of the buffer is not
     /// moved at all.

@@ -358,6 +358,7 @@ impl<'a> Text<'a> {
     }
 
     /// An owned copy of the text.
+    #[cfg(any(test, feature = "testing"))]
     pub fn to_vec(&self) -> Vec<u8> {
         self.as_bytes(&mut itoa::Buffer::new()).to_vec()
     }
@@ -375,6 +376,7 @@ pub enum StringValue<'a> {
 impl<'a> StringValue<'a> {
     /// The text.
     #[inline]
+    #[cfg(any(test, feature = "testing"))]
     pub fn text(&self) -> Text<'_> {
         match self {
             StringValue::Text(text) => *text,
@@ -383,6 +385,7 @@ impl<'a> StringValue<'a> {
     }
 
     /// Length in bytes of the text.
+    #[cfg(any(test, feature = "testing"))]
     pub fn len(&self) -> usize {
         self.text().len()
     }
@@ -390,15 +393,6 @@ impl<'a> StringValue<'a> {
     /// Whether the text has no bytes.
     pub fn is_empty(&self) -> bool {
         self.text().is_empty()
-    }
-
-    /// The value as bytes; `buffer` holds the digits of an integer.
-    pub fn as_bytes<'b>(&'b self, buffer: &'b mut itoa::Buffer) -> &'b [u8] {
-        match self {
-            StringValue::Text(Text::Int(number)) => buffer.format(*number).as_bytes(),
-            StringValue::Text(Text::Bytes(bytes)) => bytes,
-            StringValue::Joined(bytes) => bytes,
-        }
     }
 
     /// The value as bytes, which only the digits of an integer are copied for.
@@ -415,6 +409,7 @@ impl<'a> StringValue<'a> {
     }
 
     /// An owned copy of the bytes.
+    #[cfg(any(test, feature = "testing"))]
     pub fn to_vec(&self) -> Vec<u8> {
         self.text().to_vec()
     }

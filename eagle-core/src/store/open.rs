@@ -31,6 +31,7 @@ pub struct PoolOptions {
 impl PoolOptions {
     /// A pool in anonymous memory with a fixed hash seed: for tests and measurements only, as attackers could choose
     /// colliding keys.
+    #[cfg(any(test, feature = "testing"))]
     pub fn in_memory(size: u64) -> PoolOptions {
         PoolOptions {
             path: None,
@@ -126,13 +127,14 @@ impl From<OutOfSpace> for OpenError {
 }
 
 impl Keyspace {
-    /// Opens or makes the pool and finishes or undoes what a crash interrupted. A pool that cannot be trusted
-    /// (the machine was restarted under it, or it was copied while it was open) is set aside, and a new one made.
+    /// Like [`Keyspace::open_undamaged`], but does not tell damage from other errors.
+    #[cfg(any(test, feature = "testing"))]
     pub fn open(options: &PoolOptions) -> Result<(Keyspace, OpenReport), OpenError> {
         Ok(Keyspace::open_undamaged(options)?)
     }
 
-    /// Like [`Keyspace::open`], and tells damage from other errors.
+    /// Opens or makes the pool and finishes or undoes what a crash interrupted. A pool that cannot be trusted
+    /// (the machine was restarted under it, or it was copied while it was open) is set aside, and a new one made.
     pub fn open_undamaged(options: &PoolOptions) -> Result<(Keyspace, OpenReport), Refusal> {
         let pool_options = pmem::PoolOptions {
             path: options.path.clone(),

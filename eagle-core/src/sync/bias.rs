@@ -24,11 +24,6 @@ use super::primitive::{AtomicBool, Ordering};
 pub struct Bias(AtomicBool);
 
 impl Bias {
-    /// Off.
-    pub fn new() -> Bias {
-        Bias(AtomicBool::new(false))
-    }
-
     /// Whether the bias is on. If the caller already holds a part's lock, the answer stays true until it releases
     /// that.
     #[inline]

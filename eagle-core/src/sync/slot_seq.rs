@@ -51,6 +51,7 @@ pub struct ReadStamp(u64);
 
 impl SlotSeq {
     /// A word for a slot that is not being changed.
+    #[cfg(test)]
     pub fn new() -> SlotSeq {
         SlotSeq(AtomicU64::new(0))
     }
@@ -80,6 +81,7 @@ impl SlotSeq {
 
     /// Whether readers are kept out now.
     #[inline]
+    #[cfg(test)]
     pub fn is_writing(&self) -> bool {
         self.0.load(Ordering::Relaxed) & 1 == 1
     }

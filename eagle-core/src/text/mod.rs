@@ -15,7 +15,6 @@ pub mod plain;
 mod rounded;
 pub(crate) mod same;
 pub mod split_args;
-pub mod unix_time;
 
 mod c_float;
 mod grisu;

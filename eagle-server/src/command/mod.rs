@@ -27,8 +27,8 @@ mod run;
 mod service;
 mod source;
 
-pub(crate) use gate::{KeyPlaces, run_with, take_usage};
-pub use gate::{changes_keys, follow_slot_stats, named_at, only_reads, run};
+pub(crate) use gate::{KeyPlaces, run, take_usage};
+pub use gate::{changes_keys, follow_slot_stats, named_at, only_reads};
 pub use notify::deliver::{deliver_published, follow_slots, publish_expired};
 pub(crate) use notify::lost_slots::ServedSlots;
 pub(crate) use request::classify::classify;
@@ -39,7 +39,6 @@ pub use request::table::{Entry, Lookup, is_declared, rename, table};
 pub(crate) use request::types::register as register_types;
 pub use route::forward::serve_relay;
 pub use run::batch::Batch;
-pub use run::bulk;
 pub(crate) use service::key_names;
 pub(crate) use service::replication::{ancestry, fsync_claim, kept_copy};
 pub use service::replication::{follow, primary as replication};

@@ -16,7 +16,6 @@ use parking_lot::{Mutex, MutexGuard};
 use socket2::Socket;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 /// How the server must end.
@@ -71,8 +70,6 @@ pub struct Shutdown {
     /// Until when to wait for replicas (steady clock); 0 if not waiting.
     pub waits_until_ms: AtomicU64,
     signals: OnceLock<Signals>,
-    /// See [`Shutdown::watch_signals_here`].
-    signal_runtime: OnceLock<Handle>,
     token: CancellationToken,
 }
 
@@ -250,24 +247,7 @@ impl Shutdown {
 
 /// The first release's way to order SHUTDOWN ABORT after a signal, for programs that read signals in a task of their
 /// own. The server uses [`Shutdown::obey`].
-impl Shutdown {
-    /// Notes that signals are read in the caller's runtime, which has one thread.
-    pub fn watch_signals_here(&self) {
-        let _ = self.signal_runtime.set(Handle::current());
-    }
-
-    /// Completes once that runtime has run the tasks that earlier signals have woken.
-    pub async fn signals_noticed(&self) {
-        if let Some(runtime) = self.signal_runtime.get() {
-            // A task that yields continues after those that the runtime's driver wakes meanwhile.
-            let turns = async {
-                tokio::task::yield_now().await;
-                tokio::task::yield_now().await;
-            };
-            let _ = runtime.spawn(turns).await;
-        }
-    }
-}
+impl Shutdown {}
 
 #[cfg(test)]
 mod tests {

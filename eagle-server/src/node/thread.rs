@@ -64,12 +64,6 @@ impl Thread {
         self.config.get(self.node.config.shared())
     }
 
-    /// Whether this snapshot, taken by this thread, is still the configuration in force.
-    #[inline]
-    pub fn is_in_force(&self, config: &Snapshot) -> bool {
-        self.config.is_present(self.node.config.shared(), config)
-    }
-
     /// Reads one thing from the configuration in force. Cheaper than taking a snapshot.
     #[inline]
     pub fn with_config<T>(&self, read: impl FnOnce(&Config) -> T) -> T {

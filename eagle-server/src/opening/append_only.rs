@@ -172,7 +172,7 @@ impl Files {
         } = &self.found;
         let (end, position) = replay::load_to_end(node, place, manifest)?;
         node.files.start.note_files_end(end);
-        let noted = replay::adopt_at(node, place, manifest, end, position).and_then(|()| {
+        let noted = replay::adopt(node, place, manifest, end, position).and_then(|()| {
             // Marks the snapshot file as known. Otherwise it would be loaded once `appendonly` is turned off.
             node.keyspace.set_origin(self.snapshot.unwrap_or_default())
         });

@@ -72,16 +72,6 @@ impl Broker {
         self.channels.len() == 0 && self.pattern_count() == 0
     }
 
-    /// [`PublishGuard::publish`] for a single message.
-    pub fn publish(&self, channel: &[u8], payload: &[u8], to: Receipt<'_>) -> usize {
-        self.lock().publish(channel, payload, to)
-    }
-
-    /// [`PublishGuard::publish_sharded`] for a single message.
-    pub fn publish_sharded(&self, channel: &[u8], payload: &[u8], to: Receipt<'_>) -> usize {
-        self.lock().publish_sharded(channel, payload, to)
-    }
-
     /// Waits for the right to publish.
     pub fn lock(&self) -> PublishGuard<'_> {
         PublishGuard {
@@ -369,13 +359,6 @@ impl PublishGuard<'_> {
             }
         }
         count
-    }
-
-    /// Sends a message to the subscribers of a shard channel. Returns how many there are.
-    pub fn publish_sharded(&self, channel: &[u8], payload: &[u8], to: Receipt<'_>) -> usize {
-        self.publish_lent(channel, payload, true, |client, message| {
-            to(client, message.clone());
-        })
     }
 }
 

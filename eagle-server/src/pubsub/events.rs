@@ -60,16 +60,6 @@ impl EventChannel {
             EventChannel::Keyevent => "__keyevent@",
         }
     }
-
-    /// The pattern that all such channels match.
-    pub fn pattern(self) -> &'static str {
-        EVENT_PATTERNS[self as usize]
-    }
-
-    fn among(patterns: &[&str]) -> Vec<EventChannel> {
-        let is_among = |kind: &EventChannel| patterns.contains(&kind.pattern());
-        EventChannel::ALL.into_iter().filter(is_among).collect()
-    }
 }
 
 /// Whether a subscription to `name` may bring messages of channels that begin with `prefix`.
@@ -92,11 +82,6 @@ pub(crate) fn event_patterns(topic: Topic, names: &[&[u8]]) -> Vec<&'static str>
         names.iter().any(|name| may_bring(topic, name, prefix))
     };
     EVENT_PATTERNS.into_iter().filter(is_meant).collect()
-}
-
-/// The kinds of events that subscriptions to `names` may bring.
-pub fn events_meant(topic: Topic, names: &[&[u8]]) -> Vec<EventChannel> {
-    EventChannel::among(&event_patterns(topic, names))
 }
 
 /// A keyspace event.
@@ -143,15 +128,6 @@ impl<'e> KeyEvent<'e> {
 }
 
 impl PublishGuard<'_> {
-    /// Publishes a keyspace event. Events of other nodes go only to clients that listen to all nodes.
-    pub fn publish_event(&self, event: &KeyEvent<'_>, is_from_elsewhere: bool, to: Receipt<'_>) {
-        let source = match is_from_elsewhere {
-            true => EventSource::Elsewhere,
-            false => EventSource::Here,
-        };
-        self.publish_key_event(event, source, to);
-    }
-
     /// Publishes a keyspace event to the clients that its `source` reaches.
     pub(crate) fn publish_key_event(
         &self,
@@ -189,11 +165,6 @@ impl RemoteListeners {
         !clients.is_empty()
     }
 
-    /// The kinds of events that any of them has subscribed to.
-    pub fn wanted(&self) -> Vec<EventChannel> {
-        EventChannel::among(&self.wanted_patterns())
-    }
-
     /// The patterns that match all events that any of them has subscribed to.
     pub(crate) fn wanted_patterns(&self) -> Vec<&'static str> {
         let mut wanted: Vec<&str> = Vec::new();
@@ -223,18 +194,18 @@ mod tests {
 
     #[test]
     fn subscriptions_that_may_bring_events_are_known() {
-        use EventChannel::{Keyevent as Event, Keyspace as Key};
-        let meant = |topic, name: &str| events_meant(topic, &[name.as_bytes()]);
-        assert_eq!(meant(Topic::Channel, "__keyspace@0__:a"), [Key]);
-        assert_eq!(meant(Topic::Channel, "*"), []);
+        let [key, event, subkey] = EVENT_PATTERNS;
+        let meant = |topic, name: &str| event_patterns(topic, &[name.as_bytes()]);
+        assert_eq!(meant(Topic::Channel, "__keyspace@0__:a"), [key]);
+        assert_eq!(meant(Topic::Channel, "*"), [""; 0]);
         for (pattern, due) in [
-            ("*", &[Key, Event][..]),
-            ("__key*__:*", &[Key, Event]),
-            ("__keyevent@*__:expired", &[Event]),
-            ("__keyspace@0__:user:[ab]*", &[Key]),
-            ("_?keyspace*", &[Key, Event]),
+            ("*", &[key, event, subkey][..]),
+            ("__key*__:*", &[key, event]),
+            ("__keyevent@*__:expired", &[event]),
+            ("__keyspace@0__:user:[ab]*", &[key]),
+            ("_?keyspace*", &[key, event, subkey]),
             ("news.*", &[]),
-            ("__keyspace", &[Key]),
+            ("__keyspace", &[key]),
         ] {
             assert_eq!(meant(Topic::Pattern, pattern), due, "{pattern}");
         }
@@ -270,7 +241,7 @@ mod tests {
             broker.subscribe(&client, Topic::Pattern, &[prefix, b"__key*"].concat());
             client
         });
-        let heard = |key: &[u8], is_from_elsewhere| {
+        let heard = |key: &[u8], source| {
             let event = KeyEvent {
                 kind: EventChannel::Keyevent,
                 db: b"0",
@@ -280,7 +251,7 @@ mod tests {
             let mut heard = Vec::new();
             broker
                 .lock()
-                .publish_event(&event, is_from_elsewhere, &mut |client, message| {
+                .publish_key_event(&event, source, &mut |client, message| {
                     let text = String::from_utf8_lossy(&message).into_owned();
                     let key = text.lines().last().unwrap_or_default().to_owned();
                     heard.push((client.id, key));
@@ -293,14 +264,17 @@ mod tests {
                 .map(|(id, key)| (*id, (*key).to_owned()))
                 .collect()
         };
-        assert_eq!(heard(b"a", false), due(&[(0, "a"), (1, "a")]));
-        assert_eq!(heard(b"a", true), due(&[(1, "a")]));
+        assert_eq!(heard(b"a", EventSource::Here), due(&[(0, "a"), (1, "a")]));
+        assert_eq!(heard(b"a", EventSource::Elsewhere), due(&[(1, "a")]));
         let full = "{shop}:a";
-        assert_eq!(heard(full.as_bytes(), true), due(&[(1, full), (2, "a")]));
+        assert_eq!(
+            heard(full.as_bytes(), EventSource::Elsewhere),
+            due(&[(1, full), (2, "a")])
+        );
         let hearers = RemoteListeners::default();
         clients.iter().for_each(|client| hearers.add(client));
-        assert_eq!(hearers.wanted(), EventChannel::ALL);
+        assert_eq!(hearers.wanted_patterns(), EVENT_PATTERNS);
         clients.iter().for_each(|client| broker.leave(client));
-        assert_eq!(hearers.wanted(), []);
+        assert_eq!(hearers.wanted_patterns(), [""; 0]);
     }
 }

@@ -309,11 +309,6 @@ impl History {
         keyspace.set_ring_label(guard, &label)
     }
 
-    /// From here on the stream is this node's own, under a new ID. Call it while nothing is added to the stream.
-    pub fn become_primary(&self, keyspace: &Keyspace, guard: &Guard) {
-        self.begin_term(keyspace, guard, Cause::Failover);
-    }
-
     /// Takes a new replication ID, which encodes the reason for the change (`cause`). `guard` keeps the pool's memory from being freed
     /// during the call.
     pub(crate) fn begin_term(&self, keyspace: &Keyspace, guard: &Guard, cause: Cause) {
@@ -369,23 +364,9 @@ impl History {
         Ok(done)
     }
 
-    /// Continues the stream at the position of a snapshot from which the dataset was loaded: under the same ID if
-    /// this node `follows` the primary that wrote it, else under a new one. Call it before anything is added to the
-    /// stream.
-    pub fn resume(
-        &self,
-        keyspace: &Keyspace,
-        from: &StreamPosition,
-        follows: bool,
-        kept_bytes: u64,
-    ) -> Result<(), OutOfSpace> {
-        let cause = (!follows).then_some(Cause::Loss);
-        self.resume_for(keyspace, from, cause, kept_bytes)
-    }
-
     /// Continues the replication stream at the position `from`. If `cause` is given, the node takes a new replication ID at that point.
     /// Pass `None` if the node is a replica.
-    pub(crate) fn resume_for(
+    pub(crate) fn resume(
         &self,
         keyspace: &Keyspace,
         from: &StreamPosition,
@@ -434,14 +415,10 @@ impl History {
         let _ = keyspace.set_ring_label(guard, &identity.encode());
     }
 
-    /// Sizes the ring to as many bytes as `wanted` returns, or removes it. Call it without any slot locked. `wanted` is
-    /// called under the lock: a stale result, from before a replica connected, might remove the ring that the replica
-    /// reads.
-    pub fn keep(&self, keyspace: &Keyspace, wanted: impl FnOnce() -> Option<u64>) {
-        self.keep_or_wait(keyspace, wanted, |_| false);
-    }
-
-    /// Like `keep`, but does not enlarge a backlog that is too small while `is_room_coming` returns true. That callback tells whether
+    /// Sizes the ring to as many bytes as `wanted` returns, or removes it. Call it without any slot locked. `wanted` is called under the
+    /// lock: a stale result, from before a replica connected, might remove the ring that the replica reads.
+    ///
+    /// It does not enlarge a backlog that is too small while `is_room_coming` returns true. That callback tells whether
     /// eviction is still making room for the full size. Enlarging the backlog in small steps would use up that room.
     pub(crate) fn keep_or_wait(
         &self,
@@ -540,7 +517,7 @@ mod tests {
             (theirs.clone(), Some((own.id, 11)))
         );
         keyspace.append_apart(b"0123456789");
-        history.become_primary(&keyspace, &guard);
+        history.begin_term(&keyspace, &guard, Cause::Failover);
         let identity = History::open(&keyspace).identity();
         assert_eq!(identity.before, Some((theirs, 21)));
         assert_eq!(History::selected(&keyspace), None);

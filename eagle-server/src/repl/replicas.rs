@@ -73,7 +73,7 @@ pub struct Replica {
     pub(super) unsent: Mutex<Unsent>,
     /// The record of data left out for the replica; `None` if it supports all data.
     pub(crate) account: Option<Arc<Account>>,
-    /// The settings that the replica has reported. They are empty unless it is a cluster node of release 0.4.0 or later.
+    /// The settings that the replica has reported. They are empty unless it is an EagleDB cluster node.
     pub(crate) setup: Mutex<super::setup::Setup>,
 }
 

@@ -2,40 +2,11 @@
 
 use eagle_core::text::integer::parse_i64;
 use smallvec::SmallVec;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use zeroize::Zeroize;
 
-/// One queued command. It owns its arguments.
-pub struct Queued {
-    /// The command's index in the command table.
-    pub command_id: usize,
-    pub argv: Box<[Box<[u8]>]>,
-    /// The arguments may hold passwords: wipe them on drop.
-    has_secrets: bool,
-}
-
-impl Drop for Queued {
-    fn drop(&mut self) {
-        if self.has_secrets {
-            self.argv.iter_mut().for_each(|word| word.zeroize());
-        }
-    }
-}
-
-impl Queued {
-    pub fn new(command_id: usize, argv: &[&[u8]], has_secrets: bool) -> Queued {
-        Queued {
-            command_id,
-            argv: argv.iter().map(|word| Box::from(*word)).collect(),
-            has_secrets,
-        }
-    }
-
-    /// The arguments as the handler takes them.
-    pub fn words(&self) -> Vec<&[u8]> {
-        self.argv.iter().map(|word| &**word).collect()
-    }
-}
+/// The bytes that count for each queued command, besides its words.
+const COMMAND_BYTES: usize = 32;
 
 /// A word up to this length needs no allocation of its own.
 const INLINE_BYTES: usize = 24;
@@ -59,14 +30,6 @@ impl Drop for Queue {
 }
 
 impl Queue {
-    pub(crate) fn of(commands: &[Queued]) -> Queue {
-        let mut queue = Queue::default();
-        for queued in commands {
-            queue.push(queued.command_id, &queued.words(), queued.has_secrets);
-        }
-        queue
-    }
-
     fn push(&mut self, command_id: usize, argv: &[&[u8]], has_secrets: bool) {
         /// Most transactions have fewer words.
         const WORDS_USUAL: usize = 24;
@@ -109,8 +72,6 @@ impl Queue {
 pub struct Multi {
     /// Shared with the request of EXEC while that runs.
     queue: Arc<Queue>,
-    /// The queue in the form of the released interface, which the server does not use.
-    copy: OnceLock<Arc<Vec<Queued>>>,
     bytes: usize,
     /// A command could not be queued, so EXEC will fail.
     pub aborted: bool,
@@ -123,10 +84,6 @@ pub struct Multi {
 }
 
 impl Multi {
-    pub fn push(&mut self, queued: Queued) {
-        self.add(queued.command_id, &queued.words(), queued.has_secrets);
-    }
-
     /// Queues the command with this index in the command table.
     pub(crate) fn add(&mut self, command_id: usize, argv: &[&[u8]], has_secrets: bool) {
         if let [name, index] = argv
@@ -136,8 +93,7 @@ impl Multi {
             self.selected = index.or(self.selected);
         }
         let word_bytes = argv.iter().map(|word| word.len() + size_of::<Box<[u8]>>());
-        self.bytes += word_bytes.sum::<usize>() + size_of::<Queued>();
-        self.copy.take();
+        self.bytes += word_bytes.sum::<usize>() + COMMAND_BYTES;
         let queue = Arc::get_mut(&mut self.queue).expect("nothing is queued while EXEC runs");
         queue.push(command_id, argv, has_secrets);
     }
@@ -151,31 +107,8 @@ impl Multi {
         &self.queue
     }
 
-    fn copied(&self) -> Vec<Queued> {
-        let words = self.queue.words();
-        let copy = |(id, argv)| Queued::new(id, argv, self.queue.has_secrets);
-        self.queue.commands(&words).map(copy).collect()
-    }
-
-    pub fn queue(&self) -> &[Queued] {
-        self.copy.get_or_init(|| self.copied().into())
-    }
-
-    pub fn into_queue(self) -> Vec<Queued> {
-        self.copied()
-    }
-
-    /// The queue, for a reader that also changes the session.
-    pub fn shared_queue(&self) -> Arc<Vec<Queued>> {
-        self.copied().into()
-    }
-
     pub fn len(&self) -> usize {
         self.queue.commands.len()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.queue.commands.is_empty()
     }
 
     /// Memory that the queue holds, in bytes.

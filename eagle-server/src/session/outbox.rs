@@ -68,6 +68,7 @@ impl Queue {
 
 impl Outbox {
     /// Appends a message and returns the bytes now waiting. The caller must wake the connection.
+    #[cfg(test)]
     pub fn push(&self, message: Bytes) -> usize {
         self.append(&message, &mut self.queue.lock())
     }

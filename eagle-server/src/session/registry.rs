@@ -637,6 +637,7 @@ impl Registry {
         self.uncounted.lock().insert(id);
     }
 
+    #[cfg(test)]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

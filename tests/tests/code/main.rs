@@ -2,6 +2,7 @@
 #![deny(unused_must_use)]
 
 mod builds;
+mod dead_code;
 mod documents;
 mod layering;
 mod runner;

@@ -297,11 +297,6 @@ impl HyperLogLog<Vec<u8>> {
     pub fn invalidate(&mut self) {
         self.bytes[HEADER_BYTES - 1] |= STALE;
     }
-
-    /// Caches the count.
-    pub fn set_cached(&mut self, count: u64) {
-        self.bytes[HEADER_BYTES - 8..HEADER_BYTES].copy_from_slice(&count.to_le_bytes());
-    }
 }
 
 #[cfg(test)]
@@ -384,7 +379,7 @@ mod tests {
     fn the_count_is_cached_until_something_changes() {
         let mut hll = of(0..100, SPARSE_MAX);
         assert_eq!(hll.cached(), None);
-        hll.set_cached(101);
+        hll.bytes[HEADER_BYTES - 8..HEADER_BYTES].copy_from_slice(&101u64.to_le_bytes());
         assert_eq!(hll.cached(), Some(101));
         hll.make_dense().unwrap();
         assert_eq!((hll.cached(), hll.form()), (Some(101), Form::Dense));

@@ -3,14 +3,16 @@
 use super::super::pool::{Pool, Shared};
 use super::rescue::{Chunk, Rescue};
 use super::{Lapped, Producer, Sleeper};
+#[cfg(test)]
 use crate::sync::waiting::unparker;
+#[cfg(test)]
+use std::time::{Duration, Instant};
 use std::{
     sync::{
         Arc,
         atomic::{Ordering, fence},
     },
     task::Waker,
-    time::{Duration, Instant},
 };
 
 impl Pool {
@@ -237,6 +239,7 @@ impl RingReader {
     }
 
     /// Waits until there is something to read, for at most `timeout`. Returns whether there is.
+    #[cfg(test)]
     pub fn wait(&self, timeout: Duration) -> bool {
         let waker = unparker();
         let deadline = Instant::now() + timeout;

@@ -14,12 +14,6 @@ use crate::store::root;
 use crate::store::view::View;
 
 impl View<'_> {
-    /// Like [`View::note_uses`] for one key, after a command that has used no other database. The main key needs no new look-up.
-    #[inline]
-    pub fn note_used_at(&self, db: u8, key: &[u8], clock: u32) {
-        self.note_use(db, key, |_| clock);
-    }
-
     /// Updates the access time of one key. `next` computes the new value from the current one.
     #[inline]
     pub fn note_use(&self, db: u8, key: &[u8], next: impl FnMut(u32) -> u32) {

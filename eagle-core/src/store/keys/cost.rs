@@ -12,7 +12,6 @@ use crate::store::dash::{Words, walk};
 use crate::store::entry::Encoding;
 use crate::store::field_index::{INDEX_BYTES, index_of};
 use crate::store::keyspace::Keyspace;
-use crate::store::member_table::MemberTable;
 use crate::store::root::{self, ARRAY_BYTES};
 use crate::store::types::hash::flat;
 use crate::store::types::stream::entry::stream_bytes;
@@ -71,24 +70,6 @@ impl View<'_> {
             true
         });
         (node_bytes(node) + records / 2) / records.max(1)
-    }
-
-    /// The bytes of a large hash, set or sorted set outside its entry and its tree: its header, its table, and its
-    /// members by the mean of the first `samples`. Zero for any other value. The slot is locked.
-    pub fn member_bytes(&self, db: u8, key: &[u8], samples: usize) -> u64 {
-        const WITH_TABLE: [Encoding; 3] = [
-            Encoding::Hashtable,
-            Encoding::HashtableEx,
-            Encoding::Skiplist,
-        ];
-        let reader = self.reader();
-        let here = self.lookup(&reader, db, self.slot_of(key), key);
-        let Some(here) = here.filter(|here| WITH_TABLE.contains(&here.blob.encoding())) else {
-            return 0;
-        };
-        // The headers of all three begin alike.
-        let table = MemberTable::read(&reader, &here.blob);
-        table.bytes(&reader, samples)
     }
 
     /// The length of the value at `key`: the bytes of a string, and else the number of its elements, fields, members

@@ -260,6 +260,7 @@ impl Density {
     }
 
     /// The access data of a key that is created now.
+    #[cfg(any(test, feature = "testing"))]
     pub fn after_creation(&self, key: &HashedKey<'_>) -> u32 {
         self.of_new_key(key.hash())
     }

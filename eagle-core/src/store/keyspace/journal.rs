@@ -190,12 +190,13 @@ impl Keyspace {
     }
 
     /// Up to `count` notes from `position` on, and the position after them; `None` if any of them is lost.
+    #[cfg(test)]
     pub fn journal_since(&self, position: u64, count: usize) -> Option<(Vec<JournalNote>, u64)> {
         let (entries, end) = self.journal_entries(position, count)?;
         Some((entries.into_iter().map(|entry| entry.note).collect(), end))
     }
 
-    /// Like [`Keyspace::journal_since`], with the position and the scope of each note.
+    /// Up to `count` notes from `position` on, each with its position and scope, and the position after them; `None` if any is lost.
     pub fn journal_entries(&self, position: u64, count: usize) -> Option<(Vec<JournalEntry>, u64)> {
         let mut notes = self.journal.notes.lock();
         let head = self.journal_head();

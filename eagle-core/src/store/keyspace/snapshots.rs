@@ -161,6 +161,7 @@ impl SnapshotRun {
     }
 
     /// The number of keys that writers have saved before the walk has reached them.
+    #[cfg(test)]
     pub(in crate::store) fn saved_keys(&self) -> usize {
         let shards = self.saved.iter();
         shards

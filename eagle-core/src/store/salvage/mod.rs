@@ -94,15 +94,10 @@ impl Salvage {
         Some(all.into_iter().map(|(_, one)| one).collect())
     }
 
-    /// Gives each key of a database to `take`, expired or not, and returns what is lost. A call of `take` that needs damaged
-    /// bytes is unwound, and its key counts as lost. So does one for which `take` returns false.
-    pub fn keys(&self, db: u8, mut take: impl FnMut(&View<'_>, &KeyInfo<'_>) -> bool) -> Vec<Lost> {
-        self.keys_and_remains(db, |view, entry, remains| {
-            remains.is_none() && take(view, entry)
-        })
-    }
-
-    /// Like [`Salvage::keys`]. If damage makes a large collection unreadable, `take` is called again with the elements that can still be
+    /// Gives each key of a database to `take`, expired or not, and returns what is lost. A call of `take` that needs damaged bytes is
+    /// unwound, and its key counts as lost. So does one for which `take` returns false.
+    ///
+    /// If damage makes a large collection unreadable, `take` is called again with the elements that can still be
     /// read.
     pub fn keys_and_remains(
         &self,
@@ -173,12 +168,6 @@ impl Salvage {
             }
         }
         lost
-    }
-
-    /// Closes the pool file, so that a server can open it again.
-    pub fn close(self) -> std::io::Result<()> {
-        drop(self);
-        Ok(())
     }
 }
 

@@ -124,6 +124,7 @@ impl Keyspace {
 
     /// Like [`Keyspace::begin_snapshot`] for some slots, ascending and distinct. Waits for these only. The snapshot
     /// has no catalogue.
+    #[cfg(test)]
     pub fn begin_snapshot_of(
         &self,
         slots: &[u16],
@@ -211,11 +212,13 @@ impl Snapshot<'_> {
     }
 
     /// The number of slots that the walk has finished.
+    #[cfg(test)]
     pub fn slots_done(&self) -> usize {
         self.passed
     }
 
     /// The number of key names that the snapshot keeps because writers have changed the keys before the walk came by.
+    #[cfg(test)]
     pub fn saved_keys(&self) -> usize {
         self.run.saved_keys()
     }

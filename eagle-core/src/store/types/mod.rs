@@ -118,6 +118,7 @@ pub(super) fn has_len_in_bytes(id: ValueType) -> bool {
 
 impl ValueType {
     /// All types of this build: first those of [`Kind::ALL`](super::Kind::ALL), in that order.
+    #[cfg(any(test, feature = "testing"))]
     pub fn all() -> impl Iterator<Item = ValueType> {
         TABLE.iter().map(|entry| entry.id)
     }

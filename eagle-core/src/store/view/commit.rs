@@ -26,6 +26,7 @@ impl<'a> View<'a> {
 
     /// Like [`View::commit`], and adds `record` to the log ring, if there is one: both or neither. Returns the ring's
     /// head after it.
+    #[cfg(any(test, feature = "testing"))]
     pub fn commit_logged(self, record: &RingRecord<'_>) -> Option<u64> {
         self.commit_locked(Some(record)).ring_head
     }

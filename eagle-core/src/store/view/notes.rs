@@ -1,7 +1,6 @@
 //! What a view reports of its changes, for watchers, blocked clients and keyspace events.
 
 use super::View;
-use crate::store::change::notes::Readied;
 use crate::store::error::StoreError;
 
 impl View<'_> {
@@ -18,22 +17,6 @@ impl View<'_> {
         if self.keyspace().is_watched() {
             self.notes.rare_mut().touched.push((db, key.into()));
         }
-    }
-
-    /// The keys that blocked clients ([`Keyspace::awaited`](crate::store::Keyspace::awaited)) should look at: new
-    /// keys, values that replace one of another type, and streams with a new entry. Adding to another
-    /// collection does not count. FLUSHDB and SWAPDB record nothing: the caller knows. Values of
-    /// extended types are left out, as no client blocks on them.
-    #[inline]
-    pub fn readied(&self) -> &[Readied] {
-        self.notes.rare().map_or(&[], |rare| &rare.readied)
-    }
-
-    /// Streams and extended values that are gone or were replaced, and new extended values. Only some blocked clients need to know:
-    /// those whose wait ends with the key (XREADGROUP, TS.READ).
-    #[inline]
-    pub fn lost(&self) -> &[(u8, Box<[u8]>)] {
-        self.notes.rare().map_or(&[], |rare| &rare.lost)
     }
 
     /// Adds a key to [`View::readied`] that has replaced a removed one, as other clients see it.

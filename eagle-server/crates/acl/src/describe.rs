@@ -6,7 +6,7 @@
 
 use super::catalogue::Catalogue;
 use super::selector::Selector;
-use eagle_base::config::{Dialect, Differences};
+use eagle_base::config::Differences;
 
 impl Selector {
     /// The command rules as a dialect shows them.
@@ -60,11 +60,6 @@ impl Selector {
             }
         }
         rules.join(&b' ')
-    }
-
-    /// All rules of the selector.
-    pub fn rules(&self, catalogue: &Catalogue) -> Vec<u8> {
-        self.rules_in(catalogue, Dialect::Redis70.differences())
     }
 
     /// All rules as a dialect shows them.

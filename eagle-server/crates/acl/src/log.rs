@@ -136,6 +136,7 @@ impl Log {
     }
 
     /// The newest `count` entries.
+    #[cfg(test)]
     pub fn newest(&self, count: usize) -> Vec<LogEntry> {
         self.newest_numbered(count)
             .into_iter()

@@ -16,7 +16,6 @@ pub enum RuleError {
     ChannelsAfterAll,
     NoSuchPassword,
     NotAHash,
-    DuplicateUser,
     /// `+container|sub|argument`.
     ArgumentOfSubcommand,
     /// A selector without a closing parenthesis.
@@ -43,9 +42,6 @@ impl fmt::Display for RuleError {
             }
             RuleError::NotAHash => {
                 "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters"
-            }
-            RuleError::DuplicateUser => {
-                "Duplicate user found. A user can only be defined once in config files"
             }
             RuleError::ArgumentOfSubcommand => "Allowing first-arg of a subcommand is not supported",
             RuleError::Unmatched => "Wrong format",

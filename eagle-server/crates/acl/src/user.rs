@@ -257,13 +257,8 @@ impl User {
         own.chain(&self.inherited)
     }
 
-    /// The names of the flags, in the same order as in Redis.
-    pub fn flags(&self) -> Vec<&'static str> {
-        self.flags_in(Dialect::Redis70.differences())
-    }
-
     /// The flags that a dialect shows.
-    pub fn flags_in(&self, dialect: &Differences) -> Vec<&'static str> {
+    pub fn flags(&self, dialect: &Differences) -> Vec<&'static str> {
         let mut flags = vec![if self.enabled { "on" } else { "off" }];
         if self.nopass {
             flags.push("nopass");
@@ -290,7 +285,7 @@ impl User {
     /// Like `rules`, as a dialect shows them.
     pub(super) fn rules_in(&self, catalogue: &Catalogue, dialect: &Differences) -> Vec<u8> {
         let mut words: Vec<Vec<u8>> = self
-            .flags_in(dialect)
+            .flags(dialect)
             .iter()
             .map(|flag| flag.as_bytes().to_vec())
             .collect();

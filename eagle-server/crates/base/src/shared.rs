@@ -78,12 +78,6 @@ impl<T> Local<T> {
         self.look(shared, Copied::clone)
     }
 
-    /// Whether `copy`, returned by [`Local::get`], is still the present value.
-    #[inline]
-    pub fn is_present(&self, shared: &Shared<T>, copy: &Copied<T>) -> bool {
-        self.look(shared, |present| Rc::ptr_eq(present, copy))
-    }
-
     /// Calls `read` with the present value.
     #[inline]
     pub fn with<R>(&self, shared: &Shared<T>, read: impl FnOnce(&T) -> R) -> R {
@@ -119,9 +113,7 @@ mod tests {
         let first = local.get(&shared);
         assert!(Rc::ptr_eq(&first, &local.get(&shared)));
         let version = shared.version();
-        assert!(local.is_present(&shared, &first));
         shared.store("two");
-        assert!(!local.is_present(&shared, &first));
         assert_ne!(shared.version(), version);
         assert_eq!((**first, **local.get(&shared)), ("one", "two"));
         assert_eq!(local.with(&shared, |value| value.len()), 3);

@@ -17,7 +17,6 @@ const RULES: Rules = Rules {
 pub struct Path {
     text: Arc<[u8]>,
     steps: Arc<[Step<'static>]>,
-    is_single: bool,
 }
 
 impl Path {
@@ -25,14 +24,8 @@ impl Path {
         let path = path::Path::parse(text, RULES)?;
         Ok(Path {
             text: text.into(),
-            is_single: path.is_single(),
             steps: path::owned(path.steps).into(),
         })
-    }
-
-    /// Whether it selects one value at most.
-    pub fn is_single(&self) -> bool {
-        self.is_single
     }
 
     /// Appends the values that the path selects. It fails if the path needs too much work.

@@ -5,8 +5,10 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The most arguments to keep in an entry, including the note about the rest.
+#[cfg(test)]
 const ARGUMENTS_MAX: usize = 32;
 /// The most bytes to keep of an argument.
+#[cfg(test)]
 const ARGUMENT_BYTES_MAX: usize = 128;
 
 #[derive(Clone, Debug)]
@@ -28,22 +30,8 @@ pub struct Slowlog {
 }
 
 impl Slowlog {
-    /// Adds a slow command, and removes the oldest entries above `len_max`.
+    /// Adds a slow command, whose arguments [`clip`] has shortened. Removes the oldest entries above `len_max`.
     pub fn push(
-        &self,
-        addr: &str,
-        client_name: String,
-        argv: &[&[u8]],
-        time: u64,
-        duration_us: u64,
-        len_max: usize,
-    ) {
-        let argv = clip(argv, ARGUMENTS_MAX, ARGUMENT_BYTES_MAX);
-        self.push_clipped(addr, client_name, argv, time, duration_us, len_max);
-    }
-
-    /// Like [`Slowlog::push`], with arguments that [`clip`] has shortened.
-    pub fn push_clipped(
         &self,
         addr: &str,
         client_name: String,

@@ -24,8 +24,6 @@ pub struct Saving {
 
 /// The last snapshot failed.
 const SNAPSHOT: u8 = 1;
-/// The append-only file cannot be written.
-const LOG: u8 = 2;
 /// The disk of the pool fails, or has no room for changes.
 const POOL: u8 = 4;
 /// The pool is damaged.
@@ -215,11 +213,6 @@ impl Saving {
     #[inline]
     pub fn is_troubled(&self) -> bool {
         self.trouble.load(Relaxed) != 0
-    }
-
-    /// Records whether the append-only file can be written. Kept for earlier releases: the server asks the file itself.
-    pub fn note_log(&self, is_failing: bool) {
-        self.set_trouble(LOG, is_failing);
     }
 
     /// Records whether the pool can be written.

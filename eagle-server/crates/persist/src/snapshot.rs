@@ -226,22 +226,10 @@ pub fn temporary(path: &Path) -> PathBuf {
     path.with_file_name(format!("temp-{}.rdb", std::process::id()))
 }
 
-/// Writes a snapshot into `out`. `at_cut` is called once its content is fixed, `pause` after each step and each write.
-/// Encoded keys that wait to be written and exceed the memory limit are kept in a temporary file in the working
-/// directory.
-pub fn stream<W: Write + Send + 'static>(
-    keyspace: &Keyspace,
-    form: &Form,
-    progress: &Arc<Progress>,
-    out: W,
-    at_cut: impl FnOnce(&Snapshot<'_>) -> io::Result<Notes>,
-    pause: impl FnMut(&mut W) -> io::Result<Option<Pause>>,
-) -> io::Result<W> {
-    stream_in(Path::new("."), keyspace, form, progress, out, at_cut, pause).map(|(out, _)| out)
-}
-
-/// Like [`stream`], but creates the temporary file in `dir`, and also returns the keys that the format could not fully represent. Fails if
-/// the pool does not match its checksums.
+/// Writes a snapshot into `out`. `at_cut` is called once its content is fixed, `pause` after each step and each write. Encoded keys that
+/// wait to be written and exceed the memory limit are kept in a temporary file in `dir`.
+///
+/// Also returns the keys that the format could not fully represent. Fails if the pool does not match its checksums.
 pub fn stream_in<W: Write>(
     dir: &Path,
     keyspace: &Keyspace,

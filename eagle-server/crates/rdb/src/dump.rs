@@ -40,17 +40,13 @@ impl std::error::Error for DumpError {}
 
 /// Decodes the value in a payload. Version and checksum are checked first, so accidental damage never reaches the
 /// decoder. A forged payload does, so the decoder checks everything too.
+#[cfg(any(test, feature = "testing"))]
 pub fn read(payload: &[u8]) -> Result<Value<'_>, DumpError> {
-    read_of(Versions::Known, payload)
-}
-
-/// Like [`read`], for a payload of one of `versions`.
-pub fn read_of(versions: Versions, payload: &[u8]) -> Result<Value<'_>, DumpError> {
-    open_of(versions, payload)?;
+    open(payload)?;
     read_unchecked(payload)
 }
 
-/// Like [`read`], but ignores the checksum.
+/// Decodes the value in a payload, and ignores the checksum.
 ///
 /// Decodes like Redis: bytes after the value are ignored, and a value that is too short continues into the trailer.
 pub fn read_unchecked(payload: &[u8]) -> Result<Value<'_>, DumpError> {

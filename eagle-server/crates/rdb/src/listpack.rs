@@ -27,8 +27,10 @@ const END: u8 = 0xff;
 const END_BYTES: usize = 1;
 
 /// Lists above this size are never written as a listpack. Readers accept whatever the header says.
+#[cfg(any(test, feature = "testing"))]
 pub const WRITTEN_BYTES_MAX: usize = 1 << 30;
 /// The most bytes an element needs besides its data: encoding with length, and back length.
+#[cfg(any(test, feature = "testing"))]
 pub const ELEMENT_OVERHEAD_BYTES_MAX: usize = 10;
 
 /// Reads the elements of a blob. If there is an error, it is the last item.

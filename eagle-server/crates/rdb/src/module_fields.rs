@@ -173,13 +173,6 @@ impl Loader<'_> {
         }
     }
 
-    pub fn float(&mut self) -> Result<f32, LoadFault> {
-        match self.0.field()? {
-            Field::Float(number) => Ok(number),
-            _ => Err(OTHER_FIELD),
-        }
-    }
-
     pub fn double(&mut self) -> Result<f64, LoadFault> {
         match self.0.field()? {
             Field::Double(number) => Ok(number),

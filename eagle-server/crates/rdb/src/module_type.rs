@@ -70,11 +70,6 @@ impl Codec {
         older.map_or(Ok(self.version), |older| (older.of_value)(view, db, key))
     }
 
-    /// The bytes before the fields of a value: the type byte and the module type ID.
-    pub fn value_head(&self) -> Vec<u8> {
-        self.value_head_in(self.version)
-    }
-
     /// The same for a value in `version`.
     pub fn value_head_in(&self, version: u16) -> Vec<u8> {
         let mut head = vec![module::VALUE];

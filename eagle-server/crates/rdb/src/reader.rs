@@ -110,12 +110,13 @@ pub struct Reader<R> {
 }
 
 impl<R: Read> Reader<R> {
-    /// Starts to read a file of `bytes` bytes.
+    /// Like [`Reader::begin_of`], for a file of a known version.
+    #[cfg(any(test, feature = "testing"))]
     pub fn begin(input: R, bytes: u64, is_checked: bool) -> Result<Reader<R>, ReadError> {
         Reader::begin_of(Versions::Known, input, bytes, is_checked)
     }
 
-    /// Like [`Reader::begin`], for a file of one of `versions`.
+    /// Starts to read a file of `bytes` bytes, whose version must be one of `versions`.
     pub fn begin_of(
         versions: Versions,
         input: R,

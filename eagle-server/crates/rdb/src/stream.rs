@@ -25,7 +25,7 @@ use super::element::Element;
 use super::string::{self, Compression};
 use super::value::{STREAM, STREAM_2, STREAM_3};
 use super::{DecodeError, integer, length, listpack, producers};
-use crate::pieces::{Budget, StreamPart, StreamPosition};
+use crate::pieces::StreamPart;
 
 const DELETED: i64 = 1;
 const SAME_NAMES: i64 = 2;
@@ -42,14 +42,6 @@ pub enum Form {
     Second,
     /// Redis 7.2: adds when each consumer was last active.
     Third,
-}
-
-/// Appends a stream in the second or the third form.
-pub fn write(out: &mut Vec<u8>, stream: &StreamRef<'_>, form: Form, compression: Compression) {
-    length::write(out, stream.node_count());
-    StreamPosition::default().visit(stream, &mut Budget::unlimited(), |part| {
-        write_part(out, stream, part, form, compression);
-    });
 }
 
 /// Appends a part of a stream. The number of nodes comes before all parts.

@@ -95,6 +95,7 @@ pub enum Value<'a> {
 
 /// The largest hash that is written packed (directives `hash-max-listpack-entries` and `hash-max-listpack-value`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg(any(test, feature = "testing"))]
 pub struct PackedHashLimits {
     /// Most pairs.
     pub pairs_max: usize,
@@ -122,6 +123,7 @@ pub enum HashForm {
 
 impl HashForm {
     /// The form of a hash with these pairs, if it was always within the limits.
+    #[cfg(any(test, feature = "testing"))]
     pub fn of<'p>(
         pairs: impl IntoIterator<Item = (&'p [u8], &'p [u8])>,
         limits: PackedHashLimits,
@@ -148,12 +150,14 @@ impl<'a> Value<'a> {
     ///
     /// Packed blobs are always fully checked, whatever `sanitize-dump-payload` says, as unpacking visits every
     /// element anyway.
+    #[cfg(test)]
     pub fn read(cursor: &mut Cursor<'a>) -> Result<Value<'a>, DecodeError> {
         let kind = cursor.byte()?;
         Value::read_as(kind, cursor)
     }
 
     /// The same value, without the information that it was packed.
+    #[cfg(any(test, feature = "testing"))]
     pub fn unpacked(self) -> Value<'a> {
         match self {
             Value::PackedHash(pairs) => Value::Hash(pairs),
@@ -222,17 +226,7 @@ pub(super) fn read_later_stream(
     Ok((image, producers))
 }
 
-/// Appends a stream with its type byte.
-pub fn write_stream(
-    out: &mut Vec<u8>,
-    stream: &StreamRef<'_>,
-    format: Format,
-    compression: Compression,
-) {
-    write_stream_for(out, stream, format, compression);
-}
-
-/// Like [`write_stream`]. Returns the feature of the stream that a reader of `format` lacks, if any.
+/// Appends a stream with its type byte. Returns the feature of the stream that a reader of `format` lacks, if any.
 pub(super) fn write_stream_for(
     out: &mut Vec<u8>,
     stream: &StreamRef<'_>,
@@ -286,6 +280,7 @@ pub fn write_string_apart(
 /// Appends a hash with expiring fields, with its type byte.
 ///
 /// For [`HashForm::Listpack`], the fields must be within the limits of [`HashForm::of`].
+#[cfg(any(test, feature = "testing"))]
 pub fn write_timed_hash<'f>(
     out: &mut Vec<u8>,
     fields: impl ExactSizeIterator<Item = HashField<'f>> + Clone,

@@ -47,6 +47,7 @@ pub struct RdbWriter<W> {
 
 impl<W: Write> RdbWriter<W> {
     /// Begins a file of version 10.
+    #[cfg(any(test, feature = "testing"))]
     pub fn begin(out: W, compression: Compression, is_checked: bool) -> io::Result<RdbWriter<W>> {
         RdbWriter::begin_for(out, Format::whole(VERSION), compression, is_checked)
     }

@@ -176,13 +176,6 @@ impl Engines {
         functions.run(library, &function.name, given, host)
     }
 
-    /// Drops loaded libraries that no longer exist.
-    pub fn retain_libraries(&self, is_current: impl Fn(&Arc<Library>) -> bool) {
-        if let Some(functions) = self.functions.get() {
-            functions.retain(is_current);
-        }
-    }
-
     /// Shows other threads that this one runs a script, until the result is dropped.
     pub fn begin(&self, running: &Running, now: Instant) -> Present<'_> {
         running.begin(self.began.get_or_init(|| running.add_thread()), now)

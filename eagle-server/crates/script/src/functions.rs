@@ -35,12 +35,6 @@ impl Library {
     pub fn name_in(code: &[u8]) -> Result<String, ScriptError> {
         shebang::of_library(code).map(|(name, _)| name)
     }
-
-    pub fn function(&self, name: &[u8]) -> Option<&Function> {
-        self.functions
-            .iter()
-            .find(|function| function.name.as_bytes().eq_ignore_ascii_case(name))
-    }
 }
 
 /// What FUNCTION RESTORE does with existing libraries.
@@ -185,12 +179,6 @@ impl Registry {
         let old = self.libraries.swap(Arc::new(libraries));
         self.generation.fetch_add(1, Ordering::Release);
         drop(old);
-    }
-
-    /// Whether any library has variables.
-    pub fn have_variables(&self) -> bool {
-        let libraries = self.libraries.load();
-        libraries.iter().any(|library| library.has_variables)
     }
 
     pub(super) fn generation(&self) -> u64 {

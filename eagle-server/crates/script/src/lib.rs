@@ -99,6 +99,3 @@ impl Shared {
         self.common.drop_replaced(&self.functions);
     }
 }
-
-/// The Redis version of the default dialect.
-pub const REDIS_VERSION: &str = eagle_base::config::command_line::REDIS_VERSION;

@@ -91,6 +91,7 @@ impl<'e> Edit<'e> {
     }
 
     /// Applies the change to a value in the heap.
+    #[cfg(any(test, feature = "fuzzing"))]
     pub fn apply(&self, value: &mut Vec<u8>) {
         if self.replaces {
             value.clear();

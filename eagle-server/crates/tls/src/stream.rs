@@ -183,10 +183,6 @@ impl BlockingStream {
             BlockingStream::Tls(stream) => &stream.sock,
         }
     }
-
-    pub fn is_tls(&self) -> bool {
-        matches!(self, BlockingStream::Tls(_))
-    }
 }
 
 impl Read for BlockingStream {

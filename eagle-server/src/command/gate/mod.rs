@@ -15,8 +15,7 @@ mod young_script;
 
 pub(crate) use ahead::KeyPlaces;
 pub use ahead::{changes_keys, named_at, only_reads};
-pub use perform::run;
+pub(crate) use perform::run;
 pub(super) use perform::run_late_part;
-pub(crate) use perform::run_with;
 pub use slot_usage::follow_slot_stats;
 pub(crate) use slot_usage::take_usage;

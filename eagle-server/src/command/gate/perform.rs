@@ -25,13 +25,8 @@ use eagle_core::resp::{Mark, Writer};
 use smallvec::SmallVec;
 use std::hint::cold_path;
 
-/// Runs one request; its reply goes to `out`.
-pub fn run(batch: &mut Batch<'_>, session: &mut Session, out: &mut Writer, argv: &[&[u8]]) -> Flow {
-    run_with(batch, session, out, argv, None)
-}
-
 /// Runs one request, and as many of its `series` as can run with it. Returns the flow of the last one that has run.
-pub(crate) fn run_with(
+pub(crate) fn run(
     batch: &mut Batch<'_>,
     session: &mut Session,
     out: &mut Writer,

@@ -118,7 +118,7 @@ fn push(cx: &Context<'_>, log: &Slowlog, argv: &[&[u8]], figure: u64, len_max: u
     }
     let info = &cx.session.info;
     let shown = clipped(cx.thread, &shown);
-    log.push_clipped(
+    log.push(
         &info.addr,
         info.name(),
         shown,
@@ -156,7 +156,7 @@ impl LateAccount {
         if (1..=us as i64).contains(&limits.slowlog_log_slower_than) {
             let len_max = limits.slowlog_max_len as usize;
             thread.node.stats.later_counts.note_slow(us);
-            thread.node.stats.slowlog.push_clipped(
+            thread.node.stats.slowlog.push(
                 &client.addr,
                 client.name(),
                 self.shown,

@@ -11,7 +11,6 @@ use crate::command::request::table::Entry;
 use crate::session::Observer;
 use eagle_base::config::EvictionPolicy;
 use eagle_core::pmem::try_undamaged;
-use eagle_core::store::KeyInfo;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Bits of the access clock of a key.
@@ -144,11 +143,6 @@ impl Context<'_> {
             // The handler reports damage.
             let _ = try_undamaged(|| self.view.note_uses(self.db(), keys, next));
         }
-    }
-
-    /// The new clock of a key that is accessed now, under the present policy.
-    pub fn clock_after_use(&self, entry: &KeyInfo<'_>) -> u32 {
-        self.clock_after(entry.clock())
     }
 
     #[inline]

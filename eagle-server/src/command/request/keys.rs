@@ -2,7 +2,6 @@
 
 use super::spec::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 use super::table::Entry;
-use eagle_core::store::key_slot;
 use eagle_core::text::integer::parse_i64;
 use smallvec::SmallVec;
 
@@ -216,11 +215,6 @@ fn begin(begin: BeginSearch, argv: &[&[u8]]) -> Option<usize> {
                 .filter(|position| *position < argv.len())
         }
     }
-}
-
-/// The slots to lock for `keys`.
-pub fn slots(keys: &[KeyRef], argv: &[&[u8]]) -> Slots {
-    distinct(keys.iter().map(|key| key_slot(argv[key.position])))
 }
 
 /// The keys of a command whose keys follow each other up to the last argument, as in most commands with several keys.

@@ -322,15 +322,6 @@ pub(in crate::command) fn key_patterns(cx: &Context<'_>, argv: &[&[u8]]) -> Opti
     patterns.unwrap_or(Some(Vec::new()))
 }
 
-/// Whether `user` may run `argv` and also read any key, in some database.
-pub fn may_read_any_key(user: &Identity, entry: &Entry, argv: &[&[u8]]) -> bool {
-    user.is_unrestricted()
-        || (!user.is_gone()
-            && user
-                .user()
-                .check_reading_any_key(catalogue(), &request(entry, argv)))
-}
-
 /// Whether `user` may subscribe to or publish to `channel`. A pattern must be allowed literally.
 pub fn may_access_channel(user: &Identity, channel: &[u8], is_pattern: bool) -> bool {
     user.is_unrestricted() || (!user.is_gone() && user.user().may_use_channel(channel, is_pattern))

@@ -51,8 +51,6 @@ impl Flags {
     /// Keys are not described by the first/last/step triple alone.
     pub const MOVABLE_KEYS: Flags = Flags(1 << 17);
     pub const ALLOW_BUSY: Flags = Flags(1 << 18);
-    /// The command has a `GETKEYS` function of its own.
-    pub const GETKEYS: Flags = Flags(1 << 19);
     /// Refused unless `enable-debug-command` or `enable-module-command` allows it.
     pub const PROTECTED: Flags = Flags(1 << 20);
     pub const TOUCHES_ARBITRARY_KEYS: Flags = Flags(1 << 21);
@@ -178,15 +176,6 @@ impl Categories {
 
     pub const fn has(self, other: Categories) -> bool {
         self.0 & other.0 == other.0
-    }
-
-    /// Names of the set categories, without the `@`.
-    pub fn names(self) -> impl Iterator<Item = &'static str> {
-        Self::NAMES
-            .iter()
-            .enumerate()
-            .filter(move |(bit, _)| self.0 & (1 << bit) != 0)
-            .map(|(_, name)| *name)
     }
 }
 

@@ -154,7 +154,7 @@ pub(in crate::command) fn change(
                 wait_for_room(node, worker, demand.insert(next));
                 continue;
             }
-            reply = Err(full_pool::refusal(node, demand, unix_ms()));
+            reply = Err(full_pool::refusal(node, demand));
         }
         if author.is_silent {
             for message in stale.drain(..) {

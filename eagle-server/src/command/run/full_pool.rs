@@ -85,11 +85,7 @@ fn is_met(batch: &mut Batch<'_>, demand: &mut Demand) -> bool {
 }
 
 /// Notes that a command is refused for room. Returns the error, which says what the pool lacks.
-pub(in crate::command) fn refusal(
-    node: &Node,
-    demand: Option<Demand>,
-    now_ms: u64,
-) -> CommandError {
+pub(in crate::command) fn refusal(node: &Node, demand: Option<Demand>) -> CommandError {
     let (keyspace, lack) = (&node.keyspace, node.keyspace.lack());
     // A large request that does not fit does not prove the pool full for small ones.
     if demand.is_some() && keyspace.headroom().is_short() {

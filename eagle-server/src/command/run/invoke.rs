@@ -354,7 +354,7 @@ fn fail(cx: &mut Context<'_>, entry: &Entry, before: &Before<'_>, mut error: Com
     undo(cx, before);
     if error == errors::POOL_FULL {
         cx.stream.refuse();
-        error = cx.abort(full_pool::refusal(cx.node, cx.session.granted, cx.now_ms));
+        error = cx.abort(full_pool::refusal(cx.node, cx.session.granted));
     } else if cx.origin().has_run_before()
         && !cx.session.in_script
         && entry.has(Flags::WRITE)

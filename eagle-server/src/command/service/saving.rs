@@ -325,12 +325,8 @@ pub(in crate::command) fn try_loading(node: &Node, path: &Path) -> Result<(), St
 fn resume(node: &Node, config: &Config, path: &Path) -> Option<Position> {
     let from = load::stream_of(path).ok()??;
     let cause = (!node.replication.following.is_replica()).then(|| ancestry::cause_of_start(node));
-    let resumed = (node.replication.history).resume_for(
-        &node.keyspace,
-        &from,
-        cause,
-        config.kept_log_bytes(),
-    );
+    let resumed =
+        (node.replication.history).resume(&node.keyspace, &from, cause, config.kept_log_bytes());
     if resumed.is_ok() {
         tracing::info!(
             "The stream of changes continues after the snapshot, at offset {} of the history {}",

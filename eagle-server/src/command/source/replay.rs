@@ -100,21 +100,10 @@ pub(crate) fn load_to_end(
     Ok((replay.end, replay.position))
 }
 
-/// Records in the pool that these files, which were just loaded, hold all of its data. A new history begins, since the
-/// replication stream does not contain the load.
-pub fn adopt(node: &Node, place: &AofPlace, manifest: &Manifest) -> io::Result<()> {
-    adopt_at(
-        node,
-        place,
-        manifest,
-        FilesEnd::default(),
-        Position::default(),
-    )
-}
-
-/// Like [`adopt`], but the new replication stream continues at the offset that the files have reached. Otherwise a node of the shard with
-/// older data could have a higher offset, and look more up to date.
-pub(crate) fn adopt_at(
+/// Records in the pool that these files, which were just loaded, hold all of its data. A new history begins, since the replication stream
+/// does not contain the load. It continues at the offset that the files have reached. Otherwise a node of the shard with older data could
+/// have a higher offset, and look more up to date.
+pub(crate) fn adopt(
     node: &Node,
     place: &AofPlace,
     manifest: &Manifest,

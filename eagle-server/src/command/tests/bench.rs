@@ -113,7 +113,7 @@ impl Server {
         let guard = self.node.keyspace.pin();
         let mut batch = Batch::new(&self.thread, &guard);
         let flow = loop {
-            match run(&mut batch, &mut self.session, &mut out, argv) {
+            match run(&mut batch, &mut self.session, &mut out, argv, None) {
                 Flow::Paused(_) => batch.renew(),
                 flow => break flow,
             }

@@ -4,7 +4,6 @@ use crate::net::accept::acceptor::Acceptor;
 use crate::net::workers::worker::{Incoming, Pool};
 use crate::node::Node;
 use eagle_base::config::Config;
-use eagle_base::config::special::BindAddress;
 use socket2::{Socket, TcpKeepalive};
 use std::collections::BTreeSet;
 use std::io;
@@ -106,12 +105,6 @@ pub fn bind_configured(config: &Config) -> Result<Vec<Listener>, String> {
         return Err("Configured to not listen anywhere, exiting.".to_owned());
     }
     Ok(listeners)
-}
-
-/// Binds `port` on every address of the `bind` directive.
-pub fn bind_all(addresses: &[BindAddress], port: u16, backlog: i32) -> io::Result<Vec<Listener>> {
-    let sockets = eagle_base::process::socket::bind_all(addresses, port, backlog)?;
-    Ok(sockets.into_iter().map(Listener::Tcp).collect())
 }
 
 /// Binds the unix socket, replacing one that a dead server left behind.

@@ -186,7 +186,7 @@ impl Connection {
         batch.take_over_section(argv.last().copied().unwrap_or_default());
         let series = self.requests.series(&self.input[start..], bytes);
         let (session, out) = (&mut self.session, &mut self.out);
-        let flow = command::run_with(batch, session, out, argv, series.as_ref());
+        let flow = command::run(batch, session, out, argv, series.as_ref());
         (flow, series.map_or(0, |series| series.ran()))
     }
 

@@ -9,7 +9,7 @@ use crate::net::workers::group::EVENTS_MAX;
 use crate::net::workers::heartbeat::now_ns;
 use crate::net::workers::reactor::Reactor;
 use crate::net::workers::seat::Seat;
-use crate::net::workers::team::{Arrival, Member, Team};
+use crate::net::workers::team::{Member, Team};
 use crate::net::workers::watchdog::Watchdog;
 use crate::node::{Node, Parked, Thread};
 use eagle_base::config::topic::Assignment;
@@ -77,11 +77,6 @@ impl Pool {
             workers,
             team,
         }))
-    }
-
-    /// Hands a connection to the next worker in turn.
-    pub fn assign(&self, incoming: Incoming) {
-        self.team.assign(Arrival::New(incoming));
     }
 
     /// Wakes the watchdog thread if a worker is stalled in a slow command, or is likely to wait for the disk. Call it periodically.

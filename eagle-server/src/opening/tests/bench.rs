@@ -89,7 +89,8 @@ impl Client {
     pub fn call(&mut self, argv: &[&[u8]]) -> Reply {
         let guard = self.thread.node.keyspace.pin();
         let mut batch = Batch::new(&self.thread, &guard);
-        while let Flow::Paused(hold) = run(&mut batch, &mut self.session, &mut self.out, argv) {
+        while let Flow::Paused(hold) = run(&mut batch, &mut self.session, &mut self.out, argv, None)
+        {
             std::thread::sleep(Duration::from_millis(hold.wait_ms.min(1)));
             batch.renew();
         }

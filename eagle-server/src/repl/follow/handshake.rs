@@ -46,12 +46,7 @@ pub(crate) fn is_password_derived(config: &Config) -> bool {
         && config.replication.masterauth == config.security.requirepass
 }
 
-/// Introduces this node to the primary.
-pub fn greet(wire: &mut Wire, own: &Introduction<'_>) -> io::Result<()> {
-    introduce(wire, own, None).map(drop)
-}
-
-/// Like [`greet`], but also returns the primary's description of its data, if the primary sends one. `former_passwords` is `Some` if a
+/// Introduces this node to the primary. Returns the primary's description of its data, if it sends one. `former_passwords` is `Some` if a
 /// preset has derived the password. The primary may then have one of those, or none.
 pub(crate) fn introduce(
     wire: &mut Wire,

@@ -7,7 +7,6 @@ use bytes::{Buf, BytesMut};
 use eagle_base::process::threads;
 use eagle_base::propagation::request;
 use std::io::{self, ErrorKind};
-use std::net::IpAddr;
 use std::os::fd::AsRawFd;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -34,16 +33,6 @@ pub struct Wire {
 }
 
 impl Wire {
-    /// Connects to the primary without TLS, from the address `source` if there is one.
-    pub fn open(link: &Arc<Link>, source: Option<IpAddr>, timeout: Duration) -> io::Result<Wire> {
-        let dialing = Dialing {
-            source,
-            timeout,
-            connector: None,
-        };
-        Wire::dial(link, dialing)
-    }
-
     /// Connects to the primary. Its name is resolved each time.
     pub fn dial(link: &Arc<Link>, dialing: Dialing) -> io::Result<Wire> {
         link.set_phase(LinkPhase::Connecting);

@@ -6,7 +6,7 @@ use super::id::StreamId;
 use super::index::ById;
 use super::node::NodeDraft;
 use super::producers::{self, ProducersImage};
-use super::read::{GroupRef, StreamNode, StreamRef};
+use super::read::{GroupRef, StreamRef};
 use super::{
     ADDED_AT, FIRST_AT, LAST_AT, LEN_AT, MAX_DELETED_AT, PART_AT, Part, TABLE_AT, TABLE_LEN_AT,
     TREE_AT, alloc_part, store_changed, store_id,
@@ -43,7 +43,8 @@ impl NodeImage {
     }
 
     /// A node of a stream that is there.
-    pub fn copy_of(node: &StreamNode<'_>) -> NodeImage {
+    #[cfg(test)]
+    pub fn copy_of(node: &super::StreamNode<'_>) -> NodeImage {
         NodeImage(NodeDraft::copy_of(node.node()))
     }
 
@@ -102,6 +103,7 @@ pub struct PendingImage {
 
 impl StreamImage {
     /// A stream that is there.
+    #[cfg(test)]
     pub fn copy_of(stream: &StreamRef<'_>) -> StreamImage {
         StreamImage {
             nodes: stream

@@ -559,6 +559,7 @@ impl NodeDraft {
     }
 
     /// A node that is there already.
+    #[cfg(test)]
     pub(in crate::store) fn copy_of(node: &Node<'_>) -> NodeDraft {
         NodeDraft {
             body: node.body.to_vec(),

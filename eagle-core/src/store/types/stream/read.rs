@@ -254,6 +254,7 @@ fn shown<'a>(entry: &NodeEntry<'a>) -> StreamEntry<'a> {
 pub struct StreamNode<'a>(Node<'a>);
 
 impl<'a> StreamNode<'a> {
+    #[cfg(test)]
     pub(super) fn node(&self) -> &Node<'a> {
         &self.0
     }

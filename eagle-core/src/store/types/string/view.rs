@@ -60,6 +60,7 @@ impl<'a> View<'a> {
     }
 
     /// Sets `key` to an integer (`int` encoding), whatever it held before.
+    #[cfg(test)]
     pub fn set_int(&mut self, db: u8, key: &[u8], value: i64, ttl: Ttl) -> Result<(), StoreError> {
         self.change(|change| {
             let place = change.place(db, key);
@@ -383,6 +384,7 @@ impl<'a> View<'a> {
     }
 
     /// Bytes of the string at `key` outside its entry. The slot is locked.
+    #[cfg(test)]
     pub fn string_bytes(&self, db: u8, key: &[u8]) -> Result<u64, StoreError> {
         assert!(
             self.may_write(),

@@ -15,6 +15,7 @@ pub struct ScoreRange {
 
 impl ScoreRange {
     /// All scores.
+    #[cfg(any(test, feature = "testing"))]
     pub const ALL: ScoreRange = ScoreRange {
         min: f64::NEG_INFINITY,
         min_open: false,

@@ -25,8 +25,8 @@ use std::time::Duration;
 /// After its restart, each node gets its previous settings and users back, unless --from-files is given.
 #[derive(Args)]
 #[command(disable_help_flag = true, after_help = format!(
-    "Example: eagledb cluster upgrade --host db1 --port 6379 --to-version 0.6.0 \\\n           \
-     --restart 'ssh \"$NODE_HOST\" sudo apt-get install --yes eagledb=0.6.0'\n{EXIT_CODES}"
+    "Example: eagledb cluster upgrade --host db1 --port 6379 --to-version 0.7.0 \\\n           \
+     --restart 'ssh \"$NODE_HOST\" sudo apt-get install --yes eagledb=0.7.0'\n{EXIT_CODES}"
 ))]
 pub struct Upgrade {
     #[command(flatten)]

@@ -189,8 +189,7 @@ fn findings(health: &Info) -> Vec<Finding> {
         })
     };
     let mut findings = Vec::from_iter(health.fields().filter_map(finding).take(LISTED_MAX));
-    // Drop the general health finding `WRITES_LEFT_OUT` if the node also reports the specific finding behind it. A node of release 0.4.0
-    // reports only the general finding, and later releases report both.
+    // Drop the general health finding `WRITES_LEFT_OUT` if the node also reports the specific finding behind it.
     let is_exact = |found: &Finding| {
         (Reason::ALL.iter()).any(|it| it.leaves_writes_out() && it.name() == found.reason)
     };

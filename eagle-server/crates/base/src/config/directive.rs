@@ -21,6 +21,7 @@ pub struct Directive {
     pub flags: Flags,
     pub(super) field: &'static dyn Access,
     /// The directive's doc comment, with its lines joined. Each line begins with a space.
+    #[cfg(any(test, feature = "testing"))]
     pub(super) comment: &'static str,
 }
 
@@ -69,6 +70,7 @@ impl Directive {
     }
 
     /// The description that the manual prints.
+    #[cfg(any(test, feature = "testing"))]
     pub fn meaning(&self) -> &'static str {
         self.comment.trim_start()
     }
@@ -192,6 +194,7 @@ macro_rules! topic {
         pub(super) static ROWS: &[$crate::config::directive::Directive] = &[$(
             $crate::config::directive::Directive {
                 name: $name,
+                #[cfg(any(test, feature = "testing"))]
                 comment: concat!($($doc),*),
                 aliases: &[$($alias),*],
                 flags: $crate::config::directive::Flags::NONE

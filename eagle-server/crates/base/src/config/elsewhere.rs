@@ -186,6 +186,7 @@ pub fn later_names(name: &'static str) -> impl Iterator<Item = &'static str> {
 }
 
 /// The directives of later versions that only a configuration file may have, and that have no effect.
+#[cfg(any(test, feature = "testing"))]
 pub fn ignored_directives() -> impl Iterator<Item = &'static str> {
     let ignored = DIRECTIVES
         .iter()

@@ -1,7 +1,6 @@
 //! Directives with values of several words: save points, output buffer limits, event classes, bind addresses and so
 //! on.
 
-use std::net::IpAddr;
 use std::path::Path;
 
 use eagle_core::text::integer::parse_i64;
@@ -428,11 +427,6 @@ impl BindAddress {
             is_optional,
         };
         vec![address("*", false), address("::*", true)]
-    }
-
-    /// Whether only this machine can reach the address.
-    pub fn is_loopback(&self) -> bool {
-        self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
     }
 }
 

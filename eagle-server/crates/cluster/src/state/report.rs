@@ -131,6 +131,7 @@ impl ClusterState {
     }
 
     /// Whether `cluster_state` is ok.
+    #[cfg(any(test, feature = "testing"))]
     pub fn is_ok(&self) -> bool {
         self.health.ok
     }
@@ -150,6 +151,7 @@ impl ClusterState {
     }
 
     /// The highest known epoch, and the epoch of the last vote.
+    #[cfg(any(test, feature = "testing"))]
     pub fn epochs(&self) -> (u64, u64) {
         (self.current_epoch, self.last_vote_epoch)
     }

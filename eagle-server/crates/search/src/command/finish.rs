@@ -71,6 +71,7 @@ impl Table {
 
 impl Request {
     /// Makes the result from the parts of all shards. Their order breaks ties between rows.
+    #[cfg(any(test, feature = "fuzzing"))]
     pub fn finish(&self, parts: Vec<Partial>, deadline: Deadline) -> Result<Outcome, Error> {
         self.finish_with(parts, &[], deadline)
     }

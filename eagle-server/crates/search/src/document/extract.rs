@@ -21,6 +21,7 @@ pub(crate) const TOO_LARGE: &str =
     "SEARCH_OOM The key has more words or tags than can be indexed within maxmemory";
 
 /// The digest that the document of this key would have. It is zero if the index does not cover the key.
+#[cfg(any(test, feature = "fuzzing"))]
 pub fn digest(schema: &Schema, record: &Record<'_>) -> u64 {
     Sources::read(schema, record)
         .ok()

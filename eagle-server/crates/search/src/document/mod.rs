@@ -5,6 +5,7 @@ mod source;
 #[cfg(test)]
 mod tests;
 
+#[cfg(any(test, feature = "fuzzing"))]
 pub use extract::digest;
 pub(crate) use extract::{TOO_LARGE, vectors_of};
 pub use source::has_digest;

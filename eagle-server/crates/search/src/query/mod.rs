@@ -1,10 +1,12 @@
 //! The query language.
 
+#[cfg(any(test, feature = "fuzzing"))]
 mod evaluate;
 mod explain;
 mod lexer;
 mod parse;
 mod pattern;
+mod proximity;
 #[cfg(test)]
 mod tests;
 mod tree;

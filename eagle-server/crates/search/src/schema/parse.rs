@@ -42,6 +42,7 @@ fn check_size(words: &[impl AsRef<[u8]>]) -> Result<(), Error> {
 
 impl Schema {
     /// Reads the arguments after `FT.CREATE`. The first is the name.
+    #[cfg(any(test, feature = "fuzzing"))]
     pub fn parse(args: &[&[u8]]) -> Result<Schema, Error> {
         Schema::parse_with(args, TermRules::DEFAULT)
     }

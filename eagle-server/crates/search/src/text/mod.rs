@@ -59,16 +59,6 @@ pub(crate) fn next_word(text: &[u8], mut at: usize, out: &mut Vec<u8>) -> Option
     (out.len() > base).then_some(start..at)
 }
 
-/// Visits the place and the indexed form of each word, stop words too.
-pub fn words(text: &[u8], mut visit: impl FnMut(Range<usize>, &[u8])) {
-    let (mut word, mut at) = (Vec::new(), 0);
-    while let Some(range) = next_word(text, at, &mut word) {
-        at = range.end;
-        visit(range, &word);
-        word.clear();
-    }
-}
-
 /// Appends the text with each character in lower case. Bytes that are not UTF-8 stay as they are.
 pub(crate) fn push_lowercase(text: &[u8], out: &mut Vec<u8>) {
     if text.is_ascii() {

@@ -51,7 +51,9 @@ pub struct Accepted {
     certificate: Option<CertificateDer<'static>>,
 }
 
-/// Like [`Handshake::run`], with one queue for the steps up to the server's first answer and one for the later steps.
+/// Runs the handshake with a client. A step may take a millisecond, for a signature, so the thread serves its other clients between any two
+/// steps. The time limit does not count the wait for a turn. There is one queue for the steps up to the server's first answer, and one for
+/// the later steps.
 ///
 /// In a single long queue, clients time out between their steps and reconnect, and few handshakes complete.
 pub async fn accept_client(
@@ -82,6 +84,7 @@ impl Handshake {
     ///
     /// A step may take a millisecond, for a signature. The handshakes of a thread share `turns`, which has one permit:
     /// between any two steps the thread serves its other clients. The time limit does not count the wait for a turn.
+    #[cfg(test)]
     pub async fn run(
         self,
         socket: &mut TcpStream,

@@ -47,6 +47,7 @@ pub enum Element {
 
 impl Element {
     /// Returns the bytes of one component.
+    #[cfg(test)]
     pub const fn size(self) -> usize {
         match self {
             Self::F64 => 8,

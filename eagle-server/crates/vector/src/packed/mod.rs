@@ -50,11 +50,6 @@ impl<'a> Packed<'a> {
         })
     }
 
-    /// Returns the number of nodes.
-    pub fn count(&self) -> u32 {
-        self.count
-    }
-
     /// Works like [`hnsw::search`], but returns `None` if the search was stopped.
     pub fn search(
         &self,

@@ -100,7 +100,7 @@ fn getuser(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let fields = permission_fields(&user, dialect) + usize::from(roles.is_some());
     cx.out.map(2 + fields);
     cx.out.bulk("flags");
-    let flags = user.flags_in(dialect);
+    let flags = user.flags(dialect);
     cx.out.set(flags.len());
     flags.iter().for_each(|flag| cx.out.bulk(flag));
     cx.out.bulk("passwords");

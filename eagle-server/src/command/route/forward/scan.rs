@@ -2,7 +2,7 @@
 //! failover nor slots that move change them, so a cursor is good at every node.
 //!
 //! The tag of the [`Cursor`] is the shard, and its position is the cursor of the shard's primary. A scan goes on with *wide* cursors if
-//! that is too long, as Valkey's is in a large slot, or once it has passed a node of 0.2.0, which knows no others:
+//! that is too long, as Valkey's is in a large slot:
 //!
 //! ```text
 //!   | shard: 23 bits | cursor of its primary: 41 bits |

@@ -84,8 +84,7 @@ fn describe(obstacle: Obstacle) -> String {
         Obstacle::ForeignPrimary => "Without its primary the shard would stay down: replicas do not vote under Redis or Valkey. Run CLUSTER \
                                      FAILOVER here.".to_owned(),
         Obstacle::Forbidden => "Each replica has cluster-replica-no-failover. Turn it off at one.".to_owned(),
-        Obstacle::Asynchronous => "No replica is synchronous. If that lasts, check the replica's link and speed; before release 0.4.0 it \
-                                   needs cluster-lossless itself.".to_owned(),
+        Obstacle::Asynchronous => "No replica is synchronous. If that lasts, check the replica's link and speed.".to_owned(),
         Obstacle::ChangingQuorum => "The present voters do not keep this shard's record yet. If that lasts, bring back or forget those \
                                       that are missing.".to_owned(),
     }

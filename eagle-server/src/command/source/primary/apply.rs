@@ -8,7 +8,7 @@
 //! the connection ends with [`ErrorKind::InvalidData`], and the replication ID is discarded. A write that replies an
 //! error ends the connection with [`FailedWrite`].
 
-use crate::command::gate::{disk, named_at, run_with, take_usage};
+use crate::command::gate::{disk, named_at, run, take_usage};
 use crate::command::request::args::parse_integer;
 use crate::command::request::context::Flow;
 use crate::command::request::series::Series;
@@ -460,7 +460,7 @@ impl<'t> Applier<'t> {
     ) -> io::Result<Ran> {
         let mut ran = Ran::Done;
         loop {
-            match run_with(batch, &mut self.session, &mut self.out, argv, series) {
+            match run(batch, &mut self.session, &mut self.out, argv, series) {
                 Flow::Done => break,
                 Flow::Paused(hold) => {
                     self.session.lock_wait.end_attempt();

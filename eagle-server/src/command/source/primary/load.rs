@@ -204,7 +204,7 @@ fn drop_data(
 
 /// The error for a pool without room.
 fn full(node: &Node) -> io::Error {
-    let error = full_pool::refusal(node, None, unix_ms());
+    let error = full_pool::refusal(node, None);
     io::Error::new(io::ErrorKind::StorageFull, error.text())
 }
 

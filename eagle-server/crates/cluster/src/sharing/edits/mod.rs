@@ -159,11 +159,6 @@ pub struct Edits {
 }
 
 impl Edits {
-    /// Whether no files have been read yet.
-    pub fn is_new(&self) -> bool {
-        self.main_files == [MainFile::default(); 2]
-    }
-
     /// Takes note of texts that were just read. At a start, give the users before the settings. Returns the keys whose lines have changed.
     pub fn read(&mut self, reading: &Reading, occasion: Occasion, shared: &Catalogue) -> Vec<Key> {
         let (file, mark) = (self.main_files[reading.kind as usize], reading.mark());

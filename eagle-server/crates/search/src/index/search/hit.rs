@@ -30,6 +30,7 @@ impl<'a> Hit<'a> {
         self.segment.key(self.document)
     }
 
+    #[cfg(test)]
     pub fn slot(&self) -> u16 {
         self.segment.column(Section::Slots).get(self.document) as u16
     }

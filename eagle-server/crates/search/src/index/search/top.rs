@@ -24,8 +24,6 @@ pub enum Order {
 pub struct Top<'a> {
     /// The number of all matches.
     pub total: u64,
-    /// The greatest score of all matches, and at least zero. It is zero if no hits were asked for.
-    pub max_score: f64,
     /// The best comes first.
     pub hits: Vec<Hit<'a>>,
 }
@@ -112,9 +110,8 @@ impl<'a> Best<'a> {
         }
     }
 
-    /// Offers matches that are newer than all before them, and returns their greatest score if that is a new record.
-    fn offer_window(&mut self, matches: &Matches<'_, 'a>) -> f64 {
-        let mut max_score = 0f64;
+    /// Offers matches that are newer than all before them.
+    fn offer_window(&mut self, matches: &Matches<'_, 'a>) {
         match self.order {
             Order::Score => {
                 let bar = |best: &Best| match best.bar {
@@ -126,11 +123,9 @@ impl<'a> Best<'a> {
                     if matches.score(document) <= least {
                         continue;
                     }
-                    max_score = max_score.max(matches.score(document));
                     self.offer(matches.hit(document));
                     least = bar(self);
                 }
-                return max_score;
             }
             Order::Field { field, descending } => {
                 let values = matches.view.segment.sort_values(field);
@@ -149,10 +144,6 @@ impl<'a> Best<'a> {
                 .documents()
                 .for_each(|document| self.offer(matches.hit(document))),
         }
-        matches
-            .documents()
-            .map(|document| matches.score(document))
-            .fold(max_score, f64::max)
     }
 
     pub fn finish(mut self) -> Vec<Hit<'a>> {
@@ -196,10 +187,10 @@ impl Index {
             *wanted
         };
         let mut run = Run::new(self, scope)?;
-        let (mut best, mut total, mut max_score) = (Best::new(order, count), 0, 0f64);
+        let (mut best, mut total) = (Best::new(order, count), 0);
         if let Some(knn) = &query.knn {
             for hit in run.nearest(query, knn, &wanted)? {
-                (total, max_score) = (total + 1, max_score.max(hit.score));
+                total += 1;
                 best.offer(hit);
             }
         } else {
@@ -207,7 +198,7 @@ impl Index {
             outcome = run.scan_all(query, &wanted, &mut |matches| {
                 total += matches.bits.count() as u64;
                 if count > 0 {
-                    max_score = max_score.max(best.offer_window(matches));
+                    best.offer_window(matches);
                     claim.raise_to(size_of_val(&best.kept[..]))?;
                 }
                 Ok(true)
@@ -215,7 +206,6 @@ impl Index {
         }
         let top = Top {
             total,
-            max_score,
             hits: best.finish(),
         };
         Ok((top, outcome))

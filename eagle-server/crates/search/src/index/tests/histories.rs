@@ -382,13 +382,7 @@ impl Scan<'_> {
             .index
             .top(&query, &self.scope, &wanted, order, limit)
             .unwrap();
-        assert_eq!(
-            (top.total, top.max_score),
-            (
-                found.len() as u64,
-                found.iter().map(Hit::score).fold(0.0, f64::max)
-            )
-        );
+        assert_eq!(top.total, found.len() as u64);
         assert!(
             top.hits
                 .iter()
