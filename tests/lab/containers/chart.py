@@ -188,7 +188,7 @@ def upgrade(kubelet: Kubelet) -> Release:
     run(f"kubectl create secret generic edited --from-literal password={PASSWORDS['first']}")
     values = {"image": "old", "passwordSecret": "edited", "busSecret": "first", "extraArgs": ["--maxclients", 5000]}
     db = Release(kubelet, values, "old-chart")
-    with db.step("from the chart and the server of 2eb158e", 10):
+    with db.step("from the chart and the server of 1fe4b59", 10):
         run("helm upgrade db chart --reuse-values --timeout 15m --set image=new")
         db.wait_ready()
         assert db.setting("cluster-lossless") == db.setting("appendonly") == {"yes"}
@@ -296,9 +296,7 @@ def main() -> None:
     make_secrets()
     for name in sys.argv[1:] or parts:
         kubelet.has_ipv6 = False
-        # The old chart does not meet the strictest of Kubernetes' Pod Security Standards.
-        level = "baseline" if name == "upgrade" else "restricted"
-        run(f"kubectl label --overwrite namespace default pod-security.kubernetes.io/enforce={level}")
+        run("kubectl label --overwrite namespace default pod-security.kubernetes.io/enforce=restricted")
         parts[name](kubelet).uninstall()
 
 

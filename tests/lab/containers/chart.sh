@@ -3,10 +3,10 @@
 #
 # usage: tests/lab/containers/chart.sh SERVER OLD_SERVER [secrets|scaling|failures|upgrade|cache|sentinel|archive]...
 #
-# OLD_SERVER is the binary of 2eb158e, which tests/lab/upgrade/build.sh builds. It needs root, iproute2, openssl and redis-cli.
+# OLD_SERVER is the binary of 1fe4b59, which tests/lab/upgrade/build.sh builds. It needs root, iproute2, openssl and redis-cli.
 # Without kube-apiserver, it installs Kubernetes, etcd and helm from conda-forge with micromamba. After a failure, the logs stay.
 set -euo pipefail
-declare -A servers=([new]=$(realpath "${1:?name the server}") [old]=$(realpath "${2:?name the server of 2eb158e}"))
+declare -A servers=([new]=$(realpath "${1:?name the server}") [old]=$(realpath "${2:?name the server of 1fe4b59}"))
 here=$(realpath "$(dirname "$0")")
 cd "$here/../../.."
 if ! command -v kube-apiserver >/dev/null; then
@@ -24,7 +24,7 @@ for image in new old; do
   install "$(command -v redis-cli)" "$work/images/$image"
 done
 cp -R docker/helm/eagledb "$work/chart"
-git archive --prefix old-chart/ 2eb158e:docker/helm/eagledb | tar -x -C "$work"
+git archive --prefix old-chart/ 1fe4b59:docker/helm/eagledb | tar -x -C "$work"
 # The network, the mounts and all processes end with these namespaces.
 unshare --net --mount --pid --fork --kill-child --mount-proc --wd "$work" \
   env -i PATH="$PATH" HOME="$work" python3 -Bu "$here/chart.py" "${@:3}"

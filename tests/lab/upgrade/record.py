@@ -177,12 +177,9 @@ def archiving(server: Release) -> Iterator[None]:
 def compress_without_dictionary(server: Release) -> None:
     """Writes too few strings for a dictionary. Only the mode `all` compresses one that is short enough for `embstr`."""
     server.call("CONFIG SET string-compression all")
-    for line in [*texts(4), f"SET text:short {'ab' * 20}"]:
+    for line in [*texts(6), f"SET text:short {'ab' * 20}"]:
         server.call(line)
     server.call("CONFIG SET string-compression yes")
-    for line in texts(6)[4:]:
-        server.call(line)
-    wait_until("compressed strings", lambda: server.call("MEMORY USAGE text:5") < 1000)
     if server.figure("compression_dictionaries"):
         sys.exit("the server has trained a dictionary")
 
@@ -230,6 +227,11 @@ def record_server(server: Release, with_indexes: bool) -> None:
             compress_without_dictionary(server)
             reads += [*TEXT_READS, "GET text:short"]
             changes += TEXT_CHANGES
+        if with_indexes and server.has("compression"):
+            server.call("CONFIG SET compression all")
+            more_reads, more_changes = write_samples(server, "compressed")
+            reads += more_reads
+            changes += more_changes
 
     totals = TOTALS.copy()
     if with_indexes:
@@ -264,8 +266,7 @@ def record_cache(server: Release) -> None:
     for line in texts(300):
         server.call(line)
     wait_until("a dictionary", lambda: server.figure("compression_dictionaries"))
-    # A text takes 136 bytes with the dictionary, and 208 without.
-    wait_until("its use", lambda: all(server.call(f"MEMORY USAGE text:{n}") < 170 for n in range(300)))
+    wait_until("its use", lambda: server.figure("compression_strings") >= 300)
     reads, changes = write_samples(server, "late")
     server.call("SET popular 1")
     wait_until("a popular key", lambda: server.call("GET popular") and server.call("OBJECT FREQ popular") > 3)

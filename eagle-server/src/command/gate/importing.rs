@@ -38,7 +38,7 @@ pub(super) fn run(
     let mark = out.mark();
     // With replies on, the request takes the way of any other.
     session.reply = ReplyMode::On;
-    let flow = super::run(batch, session, out, argv);
+    let flow = super::run(batch, session, out, argv, None);
     session.reply = ReplyMode::Off;
     if let Some(error) = out.since(mark).strip_prefix(b"-") {
         let (name, error) = (&entry.full_name, one_line(error.trim_ascii_end()));

@@ -16,7 +16,6 @@ use crate::memory::pressure::Demand;
 use crate::node::{Node, Thread};
 use crate::session::{ClientInfo, ReplyMode};
 use bytes::Bytes;
-use eagle_base::clock::unix_ms;
 use eagle_base::process::threads::offload;
 use eagle_base::propagation::Stream;
 use eagle_core::resp::{Protocol, Writer};

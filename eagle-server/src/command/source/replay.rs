@@ -385,7 +385,7 @@ impl Replay<'_> {
         {
             return Err(load::LoadError::Databases(DATABASES_MAX as u64).to_string());
         }
-        while let Flow::Paused(hold) = run(batch, session, &mut self.out, argv) {
+        while let Flow::Paused(hold) = run(batch, session, &mut self.out, argv, None) {
             session.lock_wait.end_attempt();
             std::thread::sleep(Duration::from_millis(hold.wait_ms).min(HOLD_MAX));
             batch.renew();
