@@ -57,13 +57,13 @@ pub fn require_openssl() {
 
 /// Builds `eagledb` with the profile this test binary was built with.
 ///
-/// The test binary is in `target/<profile>/deps`, the result in `target/<profile>`.
+/// The test binary is in `target/<profile>/build/<package>/<hash>/out`, the result in `target/<profile>`.
 fn build() -> PathBuf {
     let exe = std::env::current_exe().expect("a test binary has a path");
     let profile_dir = exe
-        .parent()
-        .and_then(Path::parent)
-        .expect("target/<profile>/deps");
+        .ancestors()
+        .nth(5)
+        .expect("a test binary is below its profile's folder");
     let profile = match profile_dir.file_name().and_then(|name| name.to_str()) {
         Some("debug") | None => "dev",
         Some(name) => name,

@@ -56,8 +56,9 @@ impl Group<'_> {
     }
 }
 
-/// The number after `name` in the text of a file such as `memory.stat`.
+/// The number after `name` in the text of a file such as `memory.stat` or `/proc/meminfo`.
 pub fn counter(text: &str, name: &str) -> Option<u64> {
     let mut lines = text.lines().filter_map(|line| line.split_once(' '));
-    lines.find(|(found, _)| *found == name)?.1.parse().ok()
+    let (_, rest) = lines.find(|(found, _)| *found == name)?;
+    rest.split_ascii_whitespace().next()?.parse().ok()
 }

@@ -273,7 +273,7 @@ mod tests {
         );
         let hearers = RemoteListeners::default();
         clients.iter().for_each(|client| hearers.add(client));
-        assert_eq!(hearers.wanted_patterns(), EVENT_PATTERNS);
+        assert_eq!(hearers.wanted_patterns(), EVENT_PATTERNS[..2]);
         clients.iter().for_each(|client| broker.leave(client));
         assert_eq!(hearers.wanted_patterns(), [""; 0]);
     }

@@ -43,14 +43,11 @@ impl Folder {
             .unwrap();
             jobs += &format!("redis\tsh {here}/{number}\n");
         }
-        // Find the runner's executable. This test program is in the folder `deps`, and the runner is in the folder above it.
-        let program = std::env::current_exe().unwrap();
-        let runner = program.ancestors().nth(2).unwrap().join("runner");
         let chdir = format!("--chdir={}", checkout().display());
         let line = [
             &chdir,
             &format!("RUNNER_OWNER={owner}"),
-            runner.to_str().unwrap(),
+            env!("CARGO_BIN_EXE_runner"),
             "all",
             "4",
             here,

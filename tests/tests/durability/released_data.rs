@@ -64,8 +64,10 @@ fn a_released_pool_is_served() {
 }
 
 #[test]
-fn the_indexes_of_a_released_pool_can_be_changed_without_a_rebuild() {
-    for name in ["2eb158e", "7791d8e", "5fc0e84", "5efc78a", "ae9e7b3"] {
+fn the_indexes_of_a_released_pool_are_rebuilt_and_can_be_changed() {
+    for name in [
+        "2eb158e", "7791d8e", "5fc0e84", "5efc78a", "ae9e7b3", "1fe4b59",
+    ] {
         let recording = &Recording::all(&format!("server-{name}-indexes"))[0];
         let mut server = start(recording, "no", &["eagle.pool"]);
         for line in [
@@ -79,7 +81,12 @@ fn the_indexes_of_a_released_pool_can_be_changed_without_a_rebuild() {
                 .assert_ok();
         }
         read_change_and_kill(recording, &mut server);
-        assert!(!server.log().contains("built again"));
+        // These releases have the tables of an earlier Unicode.
+        let log = server.log();
+        assert!(
+            log.contains("built again") && !log.contains("damaged"),
+            "{log}"
+        );
     }
 }
 
@@ -127,8 +134,16 @@ fn a_released_archive_is_verified_continued_and_restored() {
         archives::stop(archiver);
         archives::restore(&server, &archive, "latest", &["--timeline", "1"]).success();
         // A replay skips PFCOUNT, whose cached estimate is part of the digest.
-        for key in ["late:small:hyperloglog", "late:large:hyperloglog"] {
-            server.client().call(&["PFCOUNT", key]).int();
+        for form in [
+            "late:small",
+            "late:large",
+            "compressed:small",
+            "compressed:large",
+        ] {
+            server
+                .client()
+                .call(&["PFCOUNT", &format!("{form}:hyperloglog")])
+                .int();
         }
         read_change_and_kill(&recording, &mut server);
     }

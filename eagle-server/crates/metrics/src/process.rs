@@ -4,10 +4,11 @@
 //! that cannot be read are shown as zero: an incomplete report is better than none.
 
 use eagle_base::cgroup;
+use eagle_core::process::cgroup::counter;
 use eagle_core::process::usage;
 use parking_lot::Mutex;
+use procfs::FromRead;
 use procfs::process::{Io, Stat};
-use procfs::{FromRead, Meminfo};
 use std::time::Duration;
 
 /// CPU time used so far.
@@ -68,7 +69,9 @@ pub fn written_bytes() -> u64 {
 
 /// Memory that this process can still get, in bytes: of the machine, or less if its container has a limit.
 pub fn available_bytes() -> Option<u64> {
-    let machine = Meminfo::from_file("/proc/meminfo").ok()?.mem_available?;
+    // Sandboxes leave out lines that `procfs` demands.
+    let machine = std::fs::read_to_string("/proc/meminfo").ok()?;
+    let machine = counter(&machine, "MemAvailable:")? * 1024;
     Some(cgroup::available_bytes().map_or(machine, |left| left.min(machine)))
 }
 

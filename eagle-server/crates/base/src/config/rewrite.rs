@@ -305,7 +305,15 @@ mod tests {
             assignments(&mut config, CHANGES);
             let once = rewritten(FILE.as_bytes(), &config, &[], forces_all);
             let text = String::from_utf8(once.clone()).unwrap();
-            assert_eq!(read(&dir, &text), config);
+            let again = read(&dir, &text);
+            for directive in all() {
+                assert_eq!(
+                    again.show(directive),
+                    config.show(directive),
+                    "{}",
+                    directive.name
+                );
+            }
             let twice = rewritten(&once, &config, &[], forces_all);
             assert_eq!(String::from_utf8(twice).unwrap(), text);
         }

@@ -38,10 +38,10 @@ fn texts_become_words_and_stems() {
 }
 
 #[test]
-fn a_word_that_breaks_its_stemmer_is_indexed() {
+fn a_word_that_is_mostly_endings_is_indexed() {
     assert_eq!(
         shown(hash(&schema("i LANGUAGE greek SCHEMA a TEXT"), "a=ισαισα")),
-        "1:ισαισα"
+        "1:ισαισα 1:+ισα"
     );
 }
 

@@ -103,7 +103,7 @@ impl Language {
         let word = str::from_utf8(word)
             .ok()
             .filter(|word| word.len() <= WORD_BYTES_MAX)?;
-        // The Greek stemmer panics at a few words, such as "ισαισα". They have no stem.
+        // Generated stemmers have panicked at rare words. Such a word has no stem.
         IS_STEMMING.set(true);
         let stem = std::panic::catch_unwind(|| match self.rules() {
             First(algorithm) => Stemmer::create(algorithm).stem(word),

@@ -76,17 +76,17 @@ fn client(suite: u8, chain: [Vec<u8>; 2]) -> ClientConnection {
 }
 
 /// The server's side of a new handshake.
-pub fn new_handshake() -> Handshake {
+pub(super) fn new_handshake() -> Handshake {
     Handshake::new(&WORLD.acceptor).unwrap()
 }
 
 /// A good client that has not yet said anything.
-pub fn good_client(suite: u8) -> ClientConnection {
+pub(super) fn good_client(suite: u8) -> ClientConnection {
     client(suite, WORLD.chain.clone())
 }
 
 /// What the client has to send.
-pub fn sent_by(client: &mut ClientConnection) -> Vec<u8> {
+pub(super) fn sent_by(client: &mut ClientConnection) -> Vec<u8> {
     let mut bytes = Vec::new();
     while client.wants_write() {
         client.write_tls(&mut bytes).unwrap();
@@ -95,7 +95,7 @@ pub fn sent_by(client: &mut ClientConnection) -> Vec<u8> {
 }
 
 /// Feeds the server's bytes to the client. Returns the decrypted application data.
-pub fn hear(client: &mut ClientConnection, mut bytes: &[u8]) -> Vec<u8> {
+pub(super) fn hear(client: &mut ClientConnection, mut bytes: &[u8]) -> Vec<u8> {
     let mut plain = Vec::new();
     while !bytes.is_empty() {
         client.read_tls(&mut bytes).unwrap();
@@ -108,7 +108,10 @@ pub fn hear(client: &mut ClientConnection, mut bytes: &[u8]) -> Vec<u8> {
 
 /// Runs a handshake whose bytes arrive in pieces of `cut`. Also returns the bytes that the client sent after the
 /// handshake.
-pub fn shake_hands(client: &mut ClientConnection, cut: usize) -> io::Result<(Accepted, Vec<u8>)> {
+pub(super) fn shake_hands(
+    client: &mut ClientConnection,
+    cut: usize,
+) -> io::Result<(Accepted, Vec<u8>)> {
     let mut handshake = new_handshake();
     loop {
         let mut bytes = sent_by(client);
@@ -126,7 +129,12 @@ pub fn shake_hands(client: &mut ClientConnection, cut: usize) -> io::Result<(Acc
 
 /// Decrypts all of `bytes`, which arrive in pieces of `cut`, into buffers of `room`. Also returns whether the stream is
 /// still open.
-pub fn read_all(records: &Records, mut bytes: &[u8], cut: usize, room: usize) -> (Vec<u8>, bool) {
+pub(super) fn read_all(
+    records: &Records,
+    mut bytes: &[u8],
+    cut: usize,
+    room: usize,
+) -> (Vec<u8>, bool) {
     let mut plain = Vec::new();
     loop {
         let socket = |into: &mut [u8]| match cut.min(into.len()).min(bytes.len()) {
@@ -143,7 +151,7 @@ pub fn read_all(records: &Records, mut bytes: &[u8], cut: usize, room: usize) ->
 }
 
 /// Lets a client misbehave as `input` says. Panics if the server gets that wrong.
-pub fn misbehave(input: &[u8]) {
+pub(super) fn misbehave(input: &[u8]) {
     let [how, suite, cut, rest @ ..] = input else {
         return;
     };

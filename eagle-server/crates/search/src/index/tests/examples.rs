@@ -274,7 +274,9 @@ fn the_stored_bytes_are_unchanged() {
         },
     ]);
     index.seal();
-    let mut bytes = index.manifest();
+    // The line of the tables changes with the compiler's version of Unicode.
+    let tables = crate::text::tables(index.schema());
+    let mut bytes = index.manifest().split_off(tables.len());
     bytes.extend(index.parts().into_iter().flat_map(|(_, part)| part));
     assert_eq!(xxhash_rust::xxh3::xxh3_64(&bytes), 16368741135879915530);
 }
