@@ -144,7 +144,7 @@ impl Launch {
     }
 
     /// Removes the option `--save ""` that every launch has at first, so that the server uses its default save points.
-    pub(crate) fn with_default_snapshots(mut self) -> Launch {
+    pub fn with_default_snapshots(mut self) -> Launch {
         if let Some(at) = self.options.iter().position(|word| word == "--save") {
             self.options.drain(at..at + 2);
         }
@@ -433,6 +433,14 @@ impl Server {
         match options.iter().rposition(|word| *word == flag) {
             Some(at) => options[at + 1] = value.to_owned(),
             None => options.extend([flag, value.to_owned()]),
+        }
+    }
+
+    /// Leaves an option out of later starts.
+    pub fn unset_option(&mut self, name: &str) {
+        let (flag, options) = (format!("--{name}"), &mut self.launch.options);
+        while let Some(at) = options.iter().position(|word| *word == flag) {
+            options.drain(at..at + 2);
         }
     }
 

@@ -3,16 +3,18 @@
 use crate::command::replay;
 use crate::node::Node;
 use eagle_base::config::Config;
-use eagle_core::pmem::MediumKind;
+use eagle_core::pmem::{MediumKind, Summary};
 use eagle_core::store::{Keyspace, OpenReport};
 use eagle_persist::aof::lost_end::{self, LostEnd};
+use eagle_persist::aof::newer::{self, Newer};
 use eagle_persist::aof::written::{Standing, is_altered, standing};
 use eagle_persist::aof::{AofPlace, FoundFiles, Part};
 use eagle_persist::disposal::{self, Kind};
+use eagle_persist::lineage;
 use eagle_persist::load::Marks;
 use eagle_persist::old_pool::Reason;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Append-only files that were found.
@@ -23,14 +25,34 @@ pub struct Files {
     pub(super) replace_pool: bool,
 }
 
-/// Looks for append-only files, if `appendonly` is on.
-pub fn look(settings: &Config) -> Result<Option<Files>, String> {
+/// Looks for append-only files, if `appendonly` is on. `pool` is the pool unless it is a new one.
+pub fn look(settings: &Config, pool: Option<&Keyspace>) -> Result<Option<Files>, String> {
     if !settings.persistence.appendonly {
         return Ok(None);
     }
-    let Some(found) = FoundFiles::look(&AofPlace::of(settings))? else {
-        return Ok(None);
+    let place = AofPlace::of(settings);
+    let mut found = match FoundFiles::look(&place) {
+        Ok(Some(found)) => found,
+        Ok(None) => return Ok(None),
+        Err(error) if settings.is_log_by_default() && pool.is_some() => {
+            let cause = format!("{error}. The pool is intact");
+            return report_aside(place.set_aside(), &cause).map(|()| None);
+        }
+        Err(error) => return Err(error),
     };
+    let unreadable =
+        |error| format!("Can't complete the manifest of the append-only files: {error}");
+    // With a pool, the shorter manifest may be that of a backup which an operator has copied over later files.
+    if let Some(whole) = found.manifest.with_lost_lines(&place).map_err(unreadable)?
+        && pool
+            .is_none_or(|pool| matches!(standing(pool, &place, &whole, false), Ok(Standing::Held)))
+    {
+        whole.write(&place).map_err(unreadable)?;
+        tracing::warn!(
+            "The manifest of the append-only files had lost its last lines, and has them again"
+        );
+        found.manifest = whole;
+    }
     // Redis versions before 7 start with an empty file.
     let is_empty = replay::total_bytes(&found.place, &found.manifest) == Ok(0)
         && !found
@@ -79,6 +101,64 @@ impl Files {
         Ok(())
     }
 
+    /// Whether the server that wrote these files had loaded the snapshot with this fingerprint.
+    pub fn include(&self, snapshot: &[u8; 16]) -> bool {
+        newer::include(&self.found.place, &self.found.manifest, snapshot)
+    }
+
+    /// Whether another kind of server has begun these files, and they certainly end before the snapshot at `path`.
+    pub fn are_of_redis_before(&self, path: &Path) -> bool {
+        let FoundFiles {
+            place, manifest, ..
+        } = &self.found;
+        !newer::are_of_eagledb(place, manifest)
+            && matches!(
+                newer::compare(place, manifest, path, false),
+                Ok(Newer::Snapshot)
+            )
+    }
+
+    /// Sets these files aside if the snapshot at `path` must be loaded in their place, and returns whether it did. Call it only if no
+    /// line says `appendonly yes`. `pool` is the pool unless it is a new one, and `previous` the pool that the
+    /// start has found.
+    pub fn yield_to(
+        &self,
+        path: &Path,
+        settings: &Config,
+        pool: Option<&Keyspace>,
+        previous: Option<&Summary>,
+    ) -> Result<bool, String> {
+        let FoundFiles {
+            place, manifest, ..
+        } = &self.found;
+        let (snapshot, folder) = (path.display(), place.folder().display());
+        let is_held = |pool| matches!(standing(pool, place, manifest, false), Ok(Standing::Held));
+        let is_brought = previous.is_some_and(|pool| lineage::is_place(pool.left[0], path));
+        let newer = match pool.is_some_and(is_held) {
+            true => Newer::Snapshot,
+            false => newer::compare(place, manifest, path, is_brought).unwrap_or(Newer::Unknown),
+        };
+        let reason = match newer {
+            Newer::Files => return Ok(false),
+            Newer::Snapshot => "unused",
+            // Redis would load the snapshot with this configuration.
+            Newer::Unknown if settings.is_log_by_default() => "unloaded",
+            Newer::Unknown => {
+                return Err(format!(
+                    "Either {snapshot} or the append-only files in {folder} may have the newer data, and the files do not tell which. To load \
+                     the append-only files, start once with '--appendonly yes'. To load the snapshot, move them away"
+                ));
+            }
+        };
+        let aside = (place.move_aside(manifest, reason))
+            .map_err(|error| format!("Can't set the append-only files aside: {error}"))?;
+        tracing::warn!(
+            "{snapshot} is loaded, and not the append-only files. They were set aside as {}",
+            aside.display()
+        );
+        Ok(true)
+    }
+
     /// Whether the data have changed without these files.
     pub fn are_left(&self) -> bool {
         self.found.manifest.is_left(&self.found.place)
@@ -88,6 +168,7 @@ impl Files {
     /// `used_at_ns` is the time at which the pool was last used, in nanoseconds since 1970.
     pub fn reason_to_load(
         &self,
+        settings: &Config,
         keyspace: &Keyspace,
         report: &OpenReport,
         used_at_ns: i64,
@@ -101,7 +182,9 @@ impl Files {
             let is_gone = |part: &Part| matches!(place.path_of(&part.name).try_exists(), Ok(false));
             // An append-only file may be missing. Start anyway only if the pool has keys and has written append-only files itself. Only
             // such a pool can contain the data of the missing file.
-            if keyspace.is_empty() || keyspace.note().is_none() || !manifest.live().any(is_gone) {
+            let has_data =
+                !keyspace.is_empty() && keyspace.note().is_some() && manifest.live().any(is_gone);
+            if !has_data && !settings.is_log_by_default() {
                 return Err(error);
             }
             let cause = "One of the append-only files is missing, but the pool is intact";
@@ -133,7 +216,11 @@ impl Files {
             }
             // The pool does not know these append-only files. Load them if the pool is empty, or if they are newer than the pool. Either an
             // older release has ignored the files, or an operator has put them there.
-            Standing::Unknown if keyspace.is_empty() || *changed_at_ns >= used_at_ns => {
+            // A copy of the whole directory also makes them look newer. So that counts only if a line or a preset has asked for them.
+            Standing::Unknown
+                if keyspace.is_empty()
+                    || *changed_at_ns >= used_at_ns && !settings.is_log_by_default() =>
+            {
                 return Ok(Some(Reason::Replaced));
             }
             Standing::Unknown => report_aside(

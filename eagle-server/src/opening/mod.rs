@@ -1,10 +1,10 @@
 //! Startup: deciding where the data comes from, which is the pool, the append-only files or a snapshot file.
 //!
 //! ```text
-//! appendonly yes, and there are files    the pool if it has all their data, else the files
-//!                                        but a snapshot of another server, if pool and files have never held data
-//! otherwise                              the pool if it wrote or loaded the snapshot file itself, else the snapshot
-//! no pool, or none that can be trusted   the files; the snapshot if it was written after `appendonly` was turned off
+//! a snapshot that the server has neither   that snapshot; but append-only files if they were brought too, and are newer,
+//!   written nor loaded                     or if they have held data and a line says `appendonly yes`
+//! otherwise                                the pool, unless other append-only files were brought
+//! no pool, or none that can be trusted     the append-only files; the snapshot if it was written after `appendonly` was turned off
 //! ```
 //!
 //! The pool holds every acknowledged write, so it is preferred to files that it has written or was loaded from. Any other file, even an
@@ -14,6 +14,7 @@
 
 mod append_only;
 mod damaged;
+mod log_place;
 mod old_pool;
 mod own_pool;
 mod place;
@@ -43,6 +44,7 @@ use eagle_persist::lineage::{self, LOADING};
 use eagle_persist::load::{Marks, fingerprint, is_short_fingerprint, marks_of};
 use eagle_persist::old_pool::{OldPool, Reason, find_released};
 use eagle_persist::shm_pool::ShmPool;
+pub use log_place::settle_log_place;
 pub use old_pool::restore;
 pub use place::{free_bytes, settle_place};
 use room::Previous;
@@ -239,7 +241,7 @@ fn choose(
     // pool.
     let loads = !matches!(repair, Some(Origin::Primary | Origin::Flushed(_)));
     let mut files = match loads {
-        true => append_only::look(settings)?,
+        true => append_only::look(settings, (!is_new).then_some(&keyspace))?,
         false => None,
     };
     if is_new
@@ -256,7 +258,10 @@ fn choose(
         files = None;
     }
     let is_own = found.as_ref().map(|(fingerprint, marks)| match is_new {
-        true => unused_snapshot::is_own(&path, marks, previous),
+        true => {
+            unused_snapshot::is_own(&path, marks, previous)
+                || files.as_ref().is_some_and(|it| it.include(fingerprint))
+        }
         false => *fingerprint == keyspace.origin() || lineage::is_left(&keyspace, &path, marks),
     });
     // Without a pool file the server starts as Redis does, and always prefers its append-only files.
@@ -270,10 +275,22 @@ fn choose(
         );
         files = None;
     }
+    // An earlier release may have saved beside the outdated append-only files of Redis, which it ignored.
+    let is_rival = |files: &&Files| {
+        is_own == Some(false) || is_own.is_some() && is_new && files.are_of_redis_before(&path)
+    };
+    if let Some(found) = files
+        .as_ref()
+        .filter(|_| settings.is_appendonly_implied)
+        .filter(is_rival)
+        && found.yield_to(&path, settings, (!is_new).then_some(&keyspace), previous)?
+    {
+        files = None;
+    }
     if let Some(mut files) = files {
         let reason = match is_new {
             true => None,
-            false => files.reason_to_load(&keyspace, &report, used_at_ns)?,
+            false => files.reason_to_load(settings, &keyspace, &report, used_at_ns)?,
         };
         // A snapshot may be newer than files that the server had stopped writing.
         if is_own == Some(false) || is_own.is_some() && is_new && files.are_left() {

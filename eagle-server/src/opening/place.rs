@@ -83,7 +83,7 @@ pub fn wants_shm(settings: &Config) -> bool {
 /// The directive that asks for data on the disk, if there is one.
 fn wants_disk(settings: &Config) -> Option<&'static str> {
     let persistence = &settings.persistence;
-    if persistence.appendonly {
+    if persistence.appendonly && !settings.is_log_by_default() {
         Some("appendonly")
     } else if !persistence.save.is_empty() {
         Some("save")

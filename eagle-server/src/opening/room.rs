@@ -1,20 +1,18 @@
 //! Finds out at startup which [unclean pools](crate::command::unclean_pool) are superseded, and deletes those if the start needs their disk
 //! space.
 //!
-//! A pool is superseded only by the start that finds it unclean, and only if that start loads the files that this very pool has written
-//! last. A cache needs no files. The pools that it had superseded pass to the new pool with it.
+//! A pool is superseded only by the start that finds it unclean, and only if that start loads the append-only files that this very pool has
+//! written last. A cache needs no files. The pools that it had superseded pass to the new pool with it.
 
 use super::{Opened, Source, place, shm};
+use crate::command::leftovers;
 use crate::command::unclean_pool::{self, SPARE_BYTES};
-use crate::command::{leftovers, saving};
 use eagle_base::config::{Config, EvictionPolicy};
 use eagle_base::whole_file::superseded::{Successor, Superseded, SupersededPool};
 use eagle_core::pmem::Summary;
 use eagle_persist::aof::written::were_written_by;
 use eagle_persist::aof::{AofPlace, Manifest, verify};
-use eagle_persist::load::{has_only_notes, marks_of, used_bytes_of};
-use eagle_persist::trailer::{self, Trailer};
-use eagle_persist::{disposal, lineage};
+use eagle_persist::disposal;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -34,19 +32,11 @@ impl Previous {
             let place = AofPlace::of(settings);
             were_written_by(&pool, &place, &Manifest::read(&place).ok()??).ok()
         };
-        let has_own_snapshot = || {
-            let open = || File::open(saving::file(settings)).ok();
-            let is_last = lineage::was_last_of(&summary, &marks_of(&open()?).ok()?);
-            Some(is_last && !has_only_notes(&open()?).ok()?)
-        };
         let successor = if is_cache(settings) {
             Some(Successor::Origin)
-        } else if settings.persistence.appendonly {
-            (has_own_files() == Some(true)).then_some(Successor::Files)
         } else {
-            let is_saved =
-                !settings.persistence.save.is_empty() && has_own_snapshot() == Some(true);
-            is_saved.then_some(Successor::Snapshot)
+            (settings.persistence.appendonly && has_own_files() == Some(true))
+                .then_some(Successor::Files)
         };
         Some(Previous {
             summary,
@@ -87,24 +77,8 @@ pub(super) fn make_for_pool(settings: &Config, home: &Path, previous: &Previous)
     previous.with_earlier(home).is_some_and(|pools| {
         unclean_pool::lacks_room(home, 0)
             && is_intact(settings, previous.successor)
-            && unclean_pool::delete_for_room(&pools) | make_for_start(settings, &pools, SPARE_BYTES)
+            && unclean_pool::delete_for_room(&pools)
     })
-}
-
-/// Deletes the last of `pools` if only a snapshot has replaced it, and the disk has less than the `bytes` that the start cannot do without.
-fn make_for_start(settings: &Config, pools: &[SupersededPool], bytes: u64) -> bool {
-    pools.last().is_some_and(|pool| {
-        pool.by == Successor::Snapshot
-            && place::free_bytes(settings).is_some_and(|free| free < bytes)
-            && unclean_pool::delete_for_start(pool)
-    })
-}
-
-/// The space that the new pool still needs for the data of the snapshot. The unclean pool is no measure, because it has later writes.
-fn bytes_to_load(settings: &Config, opened: &Opened) -> u64 {
-    let used = File::open(saving::file(settings)).and_then(|file| used_bytes_of(&file));
-    used.unwrap_or(0)
-        .saturating_sub(opened.keyspace.usage().used)
 }
 
 /// Returns the pools that are superseded once the data are loaded. Deletes them now if the data need their disk space. Call this before any
@@ -119,9 +93,7 @@ pub(super) fn make_for_data(
     let successor = previous.and_then(|it| it.successor);
     let is_loaded = matches!(
         (successor, &opened.source),
-        (Some(Successor::Origin), _)
-            | (Some(Successor::Files), Some(Source::Files(_)))
-            | (Some(Successor::Snapshot), Some(Source::Snapshot(_)))
+        (Some(Successor::Origin), _) | (Some(Successor::Files), Some(Source::Files(_)))
     );
     let pools = match previous {
         _ if !is_new => superseded_by(opened.keyspace.pool_id(), home),
@@ -150,9 +122,6 @@ pub(super) fn make_for_data(
     if unclean_pool::lacks_room(home, bytes * copies) && (!is_new || is_intact(settings, successor))
     {
         unclean_pool::delete_for_room(&pools);
-        if is_new && opened.shm.is_none() {
-            make_for_start(settings, &pools, bytes_to_load(settings, opened));
-        }
     }
     pools
 }
@@ -166,11 +135,6 @@ fn is_intact(settings: &Config, successor: Option<Successor>) -> bool {
             let place = AofPlace::of(settings);
             let manifest = Manifest::read(&place).ok().flatten();
             manifest.is_some_and(|it| verify::are_intact(&place, &it).unwrap_or(false))
-        }
-        Some(Successor::Snapshot) => {
-            let file = File::open(saving::file(settings));
-            let checked = file.and_then(|file| trailer::check(&file, || Ok(())));
-            matches!(checked, Ok(Trailer::Matches))
         }
     }
 }

@@ -253,6 +253,7 @@ fn run_node(
     // As in Redis, this line comes before any error about the data. Scripts wait for it.
     tracing::warn!("Server initialized");
     opening::settle_place(&config)?;
+    let _log_lock = opening::settle_log_place(&config)?;
     let is_repair = repair.is_some();
     let opened = match opening::open(&config, repair) {
         Err(cause) if is_repair => {

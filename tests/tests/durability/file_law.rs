@@ -46,6 +46,7 @@ const NAMES: [&str; 13] = [
 enum Setting {
     Durable,
     Cache,
+    NoOptions,
     Snapshots,
     NoFiles,
 }
@@ -107,18 +108,22 @@ impl World {
     }
 
     fn choose_setting(&mut self) {
-        use Setting::{Cache, Durable, NoFiles, Snapshots};
-        let all = [Durable, Durable, Cache, Snapshots, NoFiles];
+        use Setting::{Cache, Durable, NoFiles, NoOptions, Snapshots};
+        let all = [Durable, NoOptions, Cache, Snapshots, NoFiles];
         self.setting = *all.choose(&mut self.random).unwrap();
         println!("  {:?}", self.setting);
         let (preset, save) = match self.setting {
             Durable => ("durable", "3600 1"),
             Cache => ("cache", ""),
-            Snapshots => ("none", "3600 1"),
+            NoOptions | Snapshots => ("none", "3600 1"),
             NoFiles => ("none", ""),
         };
         self.server.set_option("preset", preset);
         self.server.set_option("save", save);
+        match self.setting {
+            Snapshots => self.server.set_option("appendonly", "no"),
+            _ => self.server.unset_option("appendonly"),
+        }
     }
 
     fn keys_in_files(&self) -> Keys {
@@ -270,19 +275,16 @@ impl World {
             );
             assert!(self.try_start(), "{}", self.server.log_since_start());
         }
-        self.judge(is_full);
+        self.judge();
         is_up
     }
 
-    fn judge(&mut self, was_full: bool) {
+    fn judge(&mut self) {
         let keys = self.server.client().call(&["KEYS", "*"]);
         let served = Keys::from_iter(keys.items().iter().map(|key| key.text()));
-        for key in self.served.difference(&served).filter(|_| self.is_cut) {
-            match self.setting {
-                Setting::Cache => drop(self.owed.remove(key)),
-                // The writes after the last snapshot may go only with the start that follows the power cut.
-                Setting::Snapshots if was_full => drop(self.owed.remove(key)),
-                Setting::Durable | Setting::Snapshots | Setting::NoFiles => {}
+        if self.is_cut && self.setting == Setting::Cache {
+            for key in self.served.difference(&served) {
+                self.owed.remove(key);
             }
         }
         let found = &self.keys_in_files() | &served;

@@ -85,12 +85,12 @@ fn a_pool_that_awaits_its_replacement_is_not_listed() {
 
 #[test]
 fn a_start_takes_its_room() {
-    let saving = Launch::eagledb().option("save", "3600 1");
+    let plain = Launch::eagledb().with_default_snapshots();
     for (launch, keys, left_bytes) in [
         (Preset::Durable.launch(), KEYS, 0),
         (Preset::Durable.launch(), KEYS, 20 << 20),
-        (saving.clone(), KEYS, 0),
-        (saving, KEYS, 20 << 20),
+        (plain.clone(), KEYS, 0),
+        (plain, KEYS, 20 << 20),
         (Preset::Cache.launch(), 0, 0),
     ] {
         let Some(disk) = Disk::mount("200m") else {
@@ -108,13 +108,6 @@ fn a_start_takes_its_room() {
         let mut names = disk.names();
         names.retain(|name| !name.starts_with("pool.clocks"));
         assert_eq!(names, ["pool"]);
-        let log = server.log_since_start();
-        let has_only_snapshot = keys > 0 && server.client().info("aof_enabled") == "0";
-        assert_eq!(
-            log.contains("only in that pool"),
-            has_only_snapshot,
-            "{log}"
-        );
     }
 }
 
@@ -160,6 +153,31 @@ fn the_only_copy_stays_and_is_named() {
 }
 
 #[test]
+fn writes_after_the_snapshot_stay_if_the_server_cannot_start() {
+    let Some(disk) = Disk::mount("200m") else {
+        return;
+    };
+    let mut server = start_on(
+        &disk,
+        Launch::eagledb()
+            .option("save", "3600 1")
+            .option("appendonly", "no"),
+    );
+    server.client().call(&["SAVE"]).assert_ok();
+    server.client().call(&["SET", "late", "v"]).assert_ok();
+    cut_power(&mut server, &disk.path("pool"));
+    disk.reserve_all_but(0);
+    server.spawn();
+    assert!(server.wait_ready_or_end().is_err());
+    assert_eq!(unclean(disk.dir()), ["pool.unclean-1"]);
+    let log = server.log_since_start();
+    assert!(
+        log.contains("take room") && log.contains("pool.unclean-1"),
+        "{log}"
+    );
+}
+
+#[test]
 fn writes_after_the_snapshot_stay_if_the_server_can_start() {
     for is_short_at_start in [false, true] {
         let Some(disk) = Disk::mount("200m") else {
@@ -167,6 +185,7 @@ fn writes_after_the_snapshot_stay_if_the_server_can_start() {
         };
         let pool = disk.path("pool");
         let launch = (Launch::eagledb().option("save", "3600 1"))
+            .option("appendonly", "no")
             .option("string-compression", "no")
             .option("pool-path", text(&pool));
         let mut server = launch.start();

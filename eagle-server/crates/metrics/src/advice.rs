@@ -53,6 +53,9 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
         Reason::SnapshotUnused => {
             "Decide which data you need: those of the snapshot, or the present ones."
         }
+        Reason::FilesUnloaded => {
+            "Decide which data you need: those of the append-only files, or the present ones."
+        }
         Reason::StrayKeys => {
             "Find out whether the owner of the slot has these keys. Then move them there, or delete them."
         }

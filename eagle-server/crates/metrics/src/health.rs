@@ -74,6 +74,7 @@ reasons! {
     CopyKept "copy_kept" "a file has writes that the shard may lack",
     FilesShortened "files_shortened" "the append-only files were shortened",
     SnapshotUnused "snapshot_unused" "a snapshot was not loaded",
+    FilesUnloaded "files_unloaded" "append-only files were not loaded",
     StrayKeys "stray_keys" "this node has keys of other shards",
     MigrationStalled "migration_stalled" "a slot migration has stalled",
     ThreadsRefused "threads_refused" "no thread can be started",

@@ -11,7 +11,7 @@ use crate::load::{Marks, fingerprint, is_short_fingerprint, marks_of};
 use crate::shm_pool::{self, Found};
 use crate::snapshot::pool_name;
 use crate::trailer::{self, Trailer};
-use eagle_base::whole_file::superseded::{Successor, SupersededPool};
+use eagle_base::whole_file::superseded::SupersededPool;
 use eagle_base::whole_file::{disk, sync_folder};
 use eagle_core::pmem::Summary;
 use eagle_core::store::Keyspace;
@@ -32,11 +32,7 @@ pub enum Kind<'a> {
     /// The file in which a kept copy is written, before it gets its name.
     KeptCopyDraft,
     /// A pool that a power cut has left behind.
-    UncleanPool {
-        pool: &'a SupersededPool,
-        /// The server cannot start without its disk space.
-        prevents_start: bool,
-    },
+    UncleanPool(&'a SupersededPool),
     /// What remains of a pool in shared memory after a power cut.
     LostMarker,
     /// A new pool that has served no client. It was being filled from one of these files, or was to replace it.
@@ -75,15 +71,7 @@ pub fn allows(path: &Path, kind: Kind<'_>) -> io::Result<bool> {
                 || lineage::is_written_here(&file, path)?
                     && trailer::check(&file, || Ok(()))? == Trailer::Differs
         }
-        // A snapshot lacks the pool's last writes, which a salvage may still find. So it counts only if the server cannot start otherwise.
-        Kind::UncleanPool {
-            pool,
-            prevents_start,
-        } => {
-            pool.path == path
-                && pool.is_there()
-                && (prevents_start || pool.by != Successor::Snapshot)
-        }
+        Kind::UncleanPool(pool) => pool.path == path && pool.is_there(),
         Kind::LostMarker => matches!(shm_pool::find(path)?, Found::Lost(lost) if !lost.is_copy),
         Kind::UnfinishedPool(sources) => sources.iter().any(|source| source.exists()),
         Kind::Snapshot(keyspace) => {

@@ -10,8 +10,8 @@
 //!   coming   number of the one that is replacing it, or `NONE`: after a crash, either may be there
 //! ```
 //!
-//! Snapshots written to other places (CONFIG SET dir, SAVE, and back) are not tracked. In a new place, as after all
-//! files were moved, the pool takes any of its own snapshots for the last one.
+//! A snapshot that is written to another place (CONFIG SET dir, SAVE, and back) does not change `last`. The latest of these leaves a mark in
+//! `coming`, in case the server is next started there.
 
 use super::load::{Marks, marks_of, read_notes};
 use super::snapshot::pool_name;
@@ -32,6 +32,9 @@ pub(crate) const FILE_NOTE: &str = "eagledb-file";
 
 /// No snapshot.
 const NONE: u64 = u64::MAX;
+
+/// The lowest bits of the [mark](mark_elsewhere) of a snapshot in another place.
+const ELSEWHERE: u16 = 0xe15e;
 
 /// What the pool remembers of its last snapshot file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -86,9 +89,22 @@ pub fn is_place(place: u64, path: &Path) -> bool {
 /// Whether the file at `path`, which has these marks, is the pool's own last snapshot.
 pub fn is_left(keyspace: &Keyspace, path: &Path, marks: &Marks) -> bool {
     let record = SnapshotRecord::of(keyspace);
-    let is_new_place = !is_place(record.place, path);
-    let is_expected = is_new_place || [record.last, record.coming].contains(&marks.number);
-    marks.pool.as_deref() == Some(&pool_name(keyspace)) && is_expected
+    let is_noted = marks.number != 0 && [record.last, record.coming].contains(&marks.number);
+    let is_of_new_place = || {
+        let is_original =
+            || File::open(path).is_ok_and(|file| is_written_here(&file, path).unwrap_or(false));
+        // The first release has tracked no file.
+        record.place == 0 || record.coming == mark_elsewhere(path, marks.number) || is_original()
+    };
+    marks.pool.as_deref() == Some(&pool_name(keyspace))
+        && (is_noted || !is_place(record.place, path) && is_of_new_place())
+}
+
+/// The mark of a snapshot that was written to `path`, and not to the place that the pool tracks. It has the file's name but not its folder,
+/// because all files may be moved. So a backup that was saved under another name is not taken for the last snapshot.
+fn mark_elsewhere(path: &Path, number: u64) -> u64 {
+    let name = path.file_name().unwrap_or_default().as_encoded_bytes();
+    xxh3_64(&[&number.to_le_bytes(), name].concat()) << u16::BITS | u64::from(ELSEWHERE)
 }
 
 /// Identifies the open `file` and its place `path`. A snapshot contains the mark of the file that it was written to, which tells it from
@@ -148,7 +164,12 @@ pub fn leave(
 ) -> io::Result<()> {
     let mut before = SnapshotRecord::of(keyspace);
     if !is_place(before.place, path) {
-        return replace();
+        replace()?;
+        // The number of a failed attempt stays, since that file may be the last snapshot.
+        if before.coming == NONE || before.coming as u16 == ELSEWHERE {
+            before.coming = mark_elsewhere(path, number);
+        }
+        return before.note(keyspace);
     }
     if before.coming != NONE {
         // The last attempt failed, before or after the file was replaced. The file itself says which.
@@ -234,10 +255,17 @@ mod tests {
         assert!(is_left(path, 9) && !is_left(path, 10));
 
         for path in &elsewhere {
-            assert!(is_left(path, 3), "all files may have been moved there");
+            assert!(is_left(path, 9), "all files may have been moved there");
+            assert!(
+                !is_left(path, 3),
+                "and another snapshot may have been added"
+            );
             leave(&keyspace, path, 12, || Ok(())).unwrap();
         }
         assert!(is_left(path, 9) && !is_left(path, 12));
+        leave(&keyspace, path, 9, || Ok(())).unwrap();
+        leave(&keyspace, &elsewhere[0], 13, || Ok(())).unwrap();
+        assert!(is_left(&elsewhere[0], 13) && !is_left(&elsewhere[1], 13) && !is_left(path, 13));
         let foreign = Marks {
             pool: Some("another".to_owned()),
             number: 9,

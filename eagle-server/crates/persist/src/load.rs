@@ -529,17 +529,6 @@ pub fn marks_of(file: &File) -> io::Result<Marks> {
     Ok(marks)
 }
 
-/// The memory that the writer of a snapshot was using, in bytes; 0 if the file does not say.
-pub fn used_bytes_of(file: &File) -> io::Result<u64> {
-    let mut bytes = 0;
-    read_notes(file, |name, value| {
-        if name == b"used-mem" {
-            bytes = value.parse().unwrap_or(0);
-        }
-    })?;
-    Ok(bytes)
-}
-
 /// Larger offsets are invalid: no stream gets that long.
 const OFFSET_MAX: u64 = 1 << 62;
 

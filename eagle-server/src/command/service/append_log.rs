@@ -140,34 +140,52 @@ pub fn start(node: &Arc<Node>) -> Result<(), String> {
     if !config.persistence.appendonly || node.is_replacing_pool() {
         return Ok(());
     }
-    let fail = |error: io::Error| {
-        let hint = match error.kind() {
-            io::ErrorKind::StorageFull if !config.pool.pool_path.is_empty() => {
-                "; free some of the disk, or start with '--appendonly no' and delete keys: the pool has the data"
-            }
-            _ => "",
-        };
-        format!("Can't open or create the append-only file: {error}{hint}")
-    };
     node.follow_ring();
-    let (log, place) = (&node.files.append_log, AofPlace::of(&config));
-    if let Some(from) = end_of_files(node, &place).map_err(fail)?
-        && log
-            .go_on(&place, &from, config.persistence.aof_disable_auto_gc)
-            .map_err(fail)?
+    match open_files(node, &config) {
+        Ok(()) => Ok(()),
+        // Health reports the failure, and the rewrite is tried again.
+        Err(error) if config.is_log_by_default() => {
+            tracing::warn!(
+                "Can't start the append-only files, so a power cut would lose writes: {error}"
+            );
+            node.files.append_log.begin_first();
+            node.files.append_log.schedule_rewrite(false);
+            Ok(())
+        }
+        Err(error) => {
+            let hint = match error.kind() {
+                io::ErrorKind::StorageFull if !config.pool.pool_path.is_empty() => {
+                    "; free some of the disk, or start with '--appendonly no' and delete keys: the pool has the data"
+                }
+                _ => "",
+            };
+            Err(format!(
+                "Can't open or create the append-only file: {error}{hint}"
+            ))
+        }
+    }
+}
+
+fn open_files(node: &Arc<Node>, config: &Config) -> io::Result<()> {
+    let (log, place) = (&node.files.append_log, AofPlace::of(config));
+    if let Some(from) = end_of_files(node, &place)?
+        && log.go_on(&place, &from, config.persistence.aof_disable_auto_gc)?
     {
         return Ok(());
+    }
+    if config.is_log_by_default() && !node.keyspace.is_empty() {
+        return begin(node, config);
     }
     log.begin_first();
     tell_if_unnoted(aof::leave_late(&place));
     let rewrite_guard = log
         .begin_rewrite()
         .expect("nobody else rewrites before the start");
-    match rewrite_guard.run(&job(node, &config)) {
+    match rewrite_guard.run(&job(node, config)) {
         // Ignore a failed rewrite if the pool is damaged. Such a node accepts no writes, and should still start so that its keys can be
         // read.
         Err(_) if node.is_damaged() => return Ok(()),
-        written => written.map_err(fail)?,
+        written => written?,
     }
     if let Ok(Some(manifest)) = Manifest::read(&place) {
         for (kind, part) in ["base", "incr"].into_iter().zip(manifest.live()) {
@@ -195,8 +213,9 @@ fn end_of_files(node: &Node, place: &AofPlace) -> io::Result<Option<Resume>> {
 
 /// Whether the server must not end yet: it has no persistent pool, and the first base is still being written.
 pub fn keeps_from_ending(node: &Node, request: ShutdownRequest) -> bool {
+    let config = node.config.load();
     let is_first = node.files.append_log.figures().mode == Mode::First;
-    let is_lost = is_first && node.config.load().pool.pool_path.is_empty();
+    let is_lost = is_first && config.pool.pool_path.is_empty() && !config.is_log_by_default();
     if is_lost && request.force {
         tracing::warn!("Writing initial AOF. Exit anyway.");
     } else if is_lost {

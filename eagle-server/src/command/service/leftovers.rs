@@ -57,6 +57,7 @@ pub(crate) fn find(config: &Config, home: Option<&Path>) -> Vec<(PathBuf, u64)> 
     let paths = [
         pools.unwrap_or_default(),
         numbered(place.folder(), "unused"),
+        numbered(place.folder(), "unloaded"),
         numbered(&saving::file(config), "unused"),
         numbered(&saving::file(config), "keeping.unused"),
         files_in(dir, |name| name.starts_with(&kept)),
@@ -129,6 +130,22 @@ pub(super) fn unused_snapshot(node: &Node, config: &Config) -> Option<String> {
     let leftovers = node.files.leftovers();
     let (kept, _) = leftovers.iter().find(|(path, _)| is_snapshot(path))?;
     Some(unused_snapshot_advice(config, kept))
+}
+
+/// Returns the advice for the operator about append-only files that were not loaded although they may be newer than the snapshot.
+pub(super) fn unloaded_files(node: &Node, config: &Config) -> Option<String> {
+    let folder = &config.persistence.appenddirname;
+    let is_unloaded = |path: &Path| {
+        path.extension()
+            .is_some_and(|ending| ending.as_encoded_bytes().starts_with(b"unloaded-"))
+    };
+    let leftovers = node.files.leftovers();
+    let (kept, _) = leftovers.iter().find(|(path, _)| is_unloaded(path))?;
+    Some(format!(
+        "The server has loaded its snapshot, but the append-only files in {} may have newer data. To have those in place of the present \
+         data, stop the server, put that folder in place of {folder}, and start once with '--appendonly yes'. Otherwise delete it.",
+        kept.display()
+    ))
 }
 
 /// Returns a sentence that lists the leftover files, to be appended to a message about low disk space. Returns an empty string if there are

@@ -3,12 +3,11 @@
 //! Only the pools that the present one has [superseded](eagle_base::whole_file::superseded) are candidates. The latest of them stays until
 //! its disk runs short of space.
 //!
-//! A snapshot lacks the later writes of its pool. So such a pool is a candidate only for the start that finds it, and only if that start
-//! cannot succeed otherwise.
+//! A snapshot lacks the later writes of its pool, and so supersedes none.
 
 use super::leftovers::{self, stored_bytes};
 use crate::node::Node;
-use eagle_base::whole_file::superseded::{Successor, Superseded, SupersededPool};
+use eagle_base::whole_file::superseded::{Superseded, SupersededPool};
 use eagle_core::text::human_bytes::human_bytes;
 use eagle_persist::disposal::{self, Kind};
 use std::path::Path;
@@ -31,25 +30,13 @@ pub(crate) fn lacks_room(home: &Path, bytes: u64) -> bool {
 
 /// Deletes those of the pools whose data exist elsewhere, because their disk space is needed. Returns true if it has deleted any.
 pub(crate) fn delete_for_room(pools: &[SupersededPool]) -> bool {
-    let is_deleted = |pool: &&SupersededPool| delete(pool, false, "its disk is short of room");
+    let is_deleted = |pool: &&SupersededPool| delete(pool, "its disk is short of room");
     pools.iter().filter(is_deleted).count() > 0
 }
 
-/// Deletes a pool that only a snapshot has replaced. Returns true if it did.
-pub(crate) fn delete_for_start(pool: &SupersededPool) -> bool {
-    let reason = "the disk has no room to start otherwise. Any writes after the last snapshot were only in that pool, and are lost";
-    delete(pool, true, reason)
-}
-
-fn delete(pool: &SupersededPool, prevents_start: bool, reason: &str) -> bool {
+fn delete(pool: &SupersededPool, reason: &str) -> bool {
     let (name, size) = (pool.path.display(), human_bytes(stored_bytes(&pool.path)));
-    let deleted = disposal::delete(
-        &pool.path,
-        Kind::UncleanPool {
-            pool,
-            prevents_start,
-        },
-    );
+    let deleted = disposal::delete(&pool.path, Kind::UncleanPool(pool));
     match &deleted {
         Ok(true) => tracing::warn!("Deleted {name} ({size}), as {reason}"),
         Ok(false) => {}
@@ -64,7 +51,7 @@ pub(crate) fn keep_one(node: &Node, mut pools: Vec<SupersededPool>) {
         return;
     };
     for pool in pools.iter().rev().skip(1) {
-        delete(pool, false, "a later pool has taken its place");
+        delete(pool, "a later pool has taken its place");
     }
     for marker in disposal::numbered(&home, "unclean") {
         if node
@@ -80,12 +67,6 @@ pub(crate) fn keep_one(node: &Node, mut pools: Vec<SupersededPool>) {
         }
     }
     pools.retain(SupersededPool::is_there);
-    for pool in pools.extract_if(.., |pool| pool.by == Successor::Snapshot) {
-        tracing::warn!(
-            "{} may have writes that the snapshot lacks, so it stays until you delete it",
-            pool.path.display()
-        );
-    }
     record(node, &home, &pools);
     *node.files.superseded_pools() = pools;
 }

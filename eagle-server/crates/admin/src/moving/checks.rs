@@ -132,7 +132,7 @@ impl Findings {
         }
         self.check_dialect((old, &old_info), (new, &new_info))?;
         super::collation::check(self, old, new)?;
-        for name in ["maxmemory-policy", "appendonly", "notify-keyspace-events"] {
+        for name in ["maxmemory-policy", "notify-keyspace-events"] {
             if let (Some(before), Some(after)) = (old.setting(name)?, new.setting(name)?)
                 && before != after
             {
@@ -141,6 +141,36 @@ impl Findings {
                     "{name} is \"{before}\" at the old server and \"{after}\" at the new one."
                 ));
             }
+        }
+        self.check_log(old, (new, &new_info))
+    }
+
+    /// Warns if the new server has no append-only files, although the old server or the default has them.
+    fn check_log(
+        &mut self,
+        old: &mut Peer<'_>,
+        (new, info): (&mut Peer<'_>, &Info),
+    ) -> Result<(), Failure> {
+        let has = |peer: &mut Peer<'_>, name, value: &[u8]| {
+            Ok::<_, Failure>(peer.setting(name)?.is_some_and(|found| found == value))
+        };
+        if !has(new, "appendonly", b"no")? {
+            return Ok(());
+        }
+        // EagleDB has the files by default. With snapshots, only a line can have turned them off, and a stock redis.conf has that line.
+        if matches!(Release::of(info), Release::EagleDb)
+            && !has(new, "save", b"")?
+            && !has(new, "preset", b"cache")?
+        {
+            self.warning(
+                "The new server has the line `appendonly no`, so a power cut would lose the writes since its last snapshot. Remove that \
+                 line, or put `preset durable` after it."
+                    .to_owned(),
+            );
+        } else if has(old, "appendonly", b"yes")? {
+            self.warning(
+                "appendonly is \"yes\" at the old server and \"no\" at the new one.".to_owned(),
+            );
         }
         Ok(())
     }

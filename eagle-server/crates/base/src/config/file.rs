@@ -26,6 +26,7 @@ use super::kind::Reject;
 use super::special::os_error_text;
 use super::texts::{ROLE, Text, Texts};
 use super::topic::pool_beside;
+use super::topic::preset::{OVERRIDDEN, Preset};
 
 /// The largest configuration accepted, far above any real one. It protects the memory if a device or a data file is
 /// named by mistake.
@@ -184,6 +185,7 @@ pub fn load(sources: &Sources, around: &mut Surroundings<'_>) -> Result<Startup,
     if !named.contains(&"pool-path") {
         config.pool.pool_path = pool_beside(&config.persistence.dbfilename);
     }
+    config.is_appendonly_implied = config.persistence.appendonly && !named.contains(&"appendonly");
     config.settle();
     check_whole(config)?;
     Ok(startup)
@@ -312,7 +314,15 @@ impl Loader<'_, '_> {
             }
             return settings.append(directive, &words);
         }
+        let was_durable = settings.preset.preset == Preset::Durable;
         settings.assign(directive, &words)?;
+        if settings.preset.preset == Preset::Durable && !was_durable {
+            let is_default = |name: &str| {
+                find(name.as_bytes()).is_some_and(|it| settings.is_same(it, &Config::default()))
+            };
+            self.named
+                .retain(|name| !(OVERRIDDEN.contains(name) && is_default(name)));
+        }
         if directive.flags.has(Flags::INERT) {
             let is_default = settings.is_same(directive, &Config::default());
             self.set_inert(directive.name, is_default);

@@ -19,12 +19,12 @@ use eagle_core::text::split_args::split_args;
 use hashbrown::HashMap;
 
 use super::Config;
-use super::directive::{all, find};
+use super::directive::{Directive, all, find};
 use super::file::{TEXT_BYTES_MAX, trimmed};
 use super::kind::Line;
 use super::texts::{REVISION, Text, Texts};
 use super::topic::pool_beside;
-use super::topic::preset::Preset;
+use super::topic::preset::{OVERRIDDEN, Preset};
 use crate::whole_file::{Draft, sync_folder};
 use eagle_core::text::plain::plain;
 
@@ -75,7 +75,17 @@ fn rewritten(
     let mut default = config.implied();
     // After CONFIG SET dbfilename the pool is still the same one, and the next start must find it.
     default.pool.pool_path = pool_beside(&config.persistence.dbfilename);
-    for directive in all() {
+    // A line that the preset would override must stand after the preset.
+    let is_overridden = |directive: &&Directive| {
+        config.preset.preset == Preset::Durable
+            && OVERRIDDEN.contains(&directive.name)
+            && !config.is_same(directive, &default)
+            && !page.has_after(directive.name, "preset")
+    };
+    let (late, others_first): (Vec<_>, Vec<_>) = all().partition(is_overridden);
+    late.iter()
+        .for_each(|directive| page.put(directive.name, Vec::new(), false));
+    for directive in others_first.into_iter().chain(late) {
         let mut lines = config.lines(directive, &default);
         // A copy of an included password would outlast its change in the included file.
         if let ([line], "requirepass" | "masterauth") = (&mut lines[..], directive.name) {
@@ -140,6 +150,12 @@ impl Page {
             });
         }
         page
+    }
+
+    /// Whether the file has lines for both directives, and those of `name` come later.
+    fn has_after(&self, name: &str, other: &str) -> bool {
+        let first = |name: &str| self.mentions.get(name.as_bytes())?.front();
+        first(other).is_some_and(|other| first(name) > Some(other))
     }
 
     /// Replaces all lines of the directive `name` by `lines`.

@@ -35,19 +35,16 @@ pub struct SupersededPool {
 pub enum Successor {
     /// Its own append-only files, with all that it had written to them.
     Files,
-    /// Its own last snapshot, which lacks any later writes.
-    Snapshot,
     /// The origin of a cache's data.
     Origin,
 }
 
 impl Successor {
-    const ALL: [Successor; 3] = [Successor::Files, Successor::Snapshot, Successor::Origin];
+    const ALL: [Successor; 2] = [Successor::Files, Successor::Origin];
 
     fn name(self) -> &'static str {
         match self {
             Successor::Files => "files",
-            Successor::Snapshot => "snapshot",
             Successor::Origin => "origin",
         }
     }

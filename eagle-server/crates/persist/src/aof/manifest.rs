@@ -123,7 +123,7 @@ impl AofPlace {
             let other = format!("{} belongs to another server", path.display());
             return Err(io::Error::other(other));
         }
-        let aside = self.unused_folder()?;
+        let aside = self.free_folder("unused")?;
         fs::rename(&self.folder, &aside)?;
         sync_folder(&self.folder)?;
         Ok(aside)
@@ -132,7 +132,23 @@ impl AofPlace {
     /// Copies or hard-links the manifest and its files into a new folder, and returns that folder. Unlike with
     /// [`set_aside`](AofPlace::set_aside), the original files stay in place.
     pub fn copy_aside(&self, manifest: &Manifest) -> io::Result<PathBuf> {
-        let aside = self.unused_folder()?;
+        self.copy_to(manifest, self.free_folder("unused")?)
+    }
+
+    /// Moves the manifest and its files into a new folder `<folder>.<reason>-N`, and returns that. The files of other servers stay.
+    pub fn move_aside(&self, manifest: &Manifest, reason: &str) -> io::Result<PathBuf> {
+        let aside = self.copy_to(manifest, self.free_folder(reason)?)?;
+        disk::remove(&self.manifest())?;
+        sync_folder(&self.manifest())?;
+        let mut parts = manifest
+            .live()
+            .map(|part| self.path_of(&part.name))
+            .filter(|path| path.exists());
+        parts.try_for_each(|path| disk::remove(&path))?;
+        Ok(aside)
+    }
+
+    fn copy_to(&self, manifest: &Manifest, aside: PathBuf) -> io::Result<PathBuf> {
         fs::create_dir(&aside)?;
         let parts = manifest.live().map(|part| self.path_of(&part.name));
         for path in parts.chain([self.manifest()]).filter(|path| path.exists()) {
@@ -144,10 +160,10 @@ impl AofPlace {
         Ok(aside)
     }
 
-    fn unused_folder(&self) -> io::Result<PathBuf> {
+    fn free_folder(&self, reason: &str) -> io::Result<PathBuf> {
         let name = |number: u32| {
             let mut name = self.folder.clone().into_os_string();
-            name.push(format!(".unused-{number}"));
+            name.push(format!(".{reason}-{number}"));
             PathBuf::from(name)
         };
         let free = (1..).map(name).find(|path| !path.exists());
@@ -377,6 +393,53 @@ impl Manifest {
             seq,
         });
         &self.increments[self.increments.len() - 1]
+    }
+
+    /// The manifest with its last lines, if it has lost those: the folder has the next incremental files, and they have writes.
+    pub fn with_lost_lines(&self, place: &AofPlace) -> io::Result<Option<Manifest>> {
+        let (mut increments, mut last_base) = (Vec::new(), 0);
+        for entry in fs::read_dir(place.folder())? {
+            let name = entry?.file_name();
+            let rest = name.to_str().and_then(|name| {
+                name.strip_prefix(&place.name)?
+                    .strip_prefix('.')?
+                    .split_once('.')
+            });
+            match rest.map(|(seq, kind)| (seq.parse::<u64>(), kind)) {
+                Some((Ok(seq), "base.rdb" | "base.aof")) => last_base = last_base.max(seq),
+                Some((Ok(seq), "incr.aof")) if seq > self.last_increment => {
+                    increments.push(Part { name, seq })
+                }
+                _ => {}
+            }
+        }
+        increments.retain(|part| !self.history.contains(part));
+        increments.sort_by_key(|part| part.seq);
+        let seqs = Vec::from_iter(
+            self.increments
+                .last()
+                .into_iter()
+                .chain(&increments)
+                .map(|part| part.seq),
+        );
+        // After a later base, the unlisted files continue that base.
+        let are_next = seqs.array_windows().all(|[one, next]| one + 1 == *next)
+            && last_base <= self.last_base
+            && self.left.is_none();
+        let has_writes =
+            |part: &Part| super::verify::has_writes(&place.path_of(&part.name)).unwrap_or(false);
+        let Some(last) = increments
+            .last()
+            .filter(|_| are_next && increments.iter().any(has_writes))
+        else {
+            return Ok(None);
+        };
+        let mut whole = Manifest {
+            last_increment: last.seq,
+            ..self.clone()
+        };
+        whole.increments.extend(increments);
+        Ok(Some(whole))
     }
 
     /// Turns all incremental files but the last `kept` into history, as the base contains them.

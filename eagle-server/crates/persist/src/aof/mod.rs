@@ -50,6 +50,7 @@ pub mod form;
 pub mod found_files;
 pub mod lost_end;
 pub mod manifest;
+pub mod newer;
 pub mod offset;
 pub mod read;
 pub mod tail;

@@ -217,7 +217,7 @@ impl RewriteGuard {
             Ok(has_offset
                 .then_some(offset)
                 .into_iter()
-                .chain([mark])
+                .chain([mark, super::newer::beside_note(&log.keyspace)])
                 .collect())
         };
         let (keyspace, progress) = (&log.keyspace, &self.progress);

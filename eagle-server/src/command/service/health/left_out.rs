@@ -34,6 +34,11 @@ pub(super) fn unused_snapshot(case: &Case<'_>) -> Option<Finding> {
     Some(Finding::warning(Reason::SnapshotUnused, detail))
 }
 
+pub(super) fn unloaded_files(case: &Case<'_>) -> Option<Finding> {
+    let detail = leftovers::unloaded_files(case.node, case.config)?;
+    Some(Finding::warning(Reason::FilesUnloaded, detail))
+}
+
 pub(super) fn stray_keys(case: &Case<'_>) -> Option<Finding> {
     foreign_keys::strays(case.node).map(|detail| Finding::warning(Reason::StrayKeys, detail))
 }

@@ -59,6 +59,8 @@ macro_rules! topics {
             /// A command that took fewer microseconds than this needs no command log entry, latency sample or per-client count.
             /// Derived from the directives, so that most commands need only one comparison.
             pub noted_from_us: u64,
+            /// True if the server has started with `appendonly` on although no line says so.
+            pub is_appendonly_implied: bool,
         }
 
         /// The rows of every topic.

@@ -48,7 +48,7 @@ topic! {
     rdb_save_incremental_fsync: bool = true, "rdb-save-incremental-fsync", YesNo;
     /// Refuse writes after a snapshot failed.
     stop_writes_on_bgsave_error: bool = true, "stop-writes-on-bgsave-error", YesNo;
-    /// Keep an append-only file.
+    /// Keep append-only files. Without a preset the default is `yes`, unless `save ""` turns snapshots off.
     appendonly: bool = false, "appendonly", YesNo, DENY_LOADING;
     /// Base name of the append-only files.
     appendfilename: String = "appendonly.aof".to_owned(),

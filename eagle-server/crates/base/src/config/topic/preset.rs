@@ -24,9 +24,12 @@ topic! {
     /// The choice of defaults.
     Presets at preset;
 
-    /// Other defaults, for data that you keep or for a cache. Any other directive overrides them.
+    /// Other defaults, for data that you keep or for a cache. Any other directive overrides them, except an earlier `appendonly no`.
     preset: Preset = Preset::None, "preset", OneOf, IMMUTABLE, OWN;
 }
+
+/// The directives for which `preset durable` overrides an earlier line that repeats Redis's default, as a stock redis.conf does.
+pub(in crate::config) const OVERRIDDEN: [&str; 2] = ["appendonly", "shutdown-on-sigterm"];
 
 const IN_CLUSTER: &[(&str, &str)] = &[
     ("cluster-replicas-vote", "yes"),
@@ -42,7 +45,14 @@ impl Config {
         is_unset: &impl Fn(&str) -> bool,
     ) {
         let in_cluster = match given.preset.preset {
-            Preset::None => return,
+            Preset::None => {
+                let has_files = if given.persistence.save.is_empty() {
+                    "no"
+                } else {
+                    "yes"
+                };
+                return self.take(&[("appendonly", has_files)], is_unset);
+            }
             Preset::Durable => {
                 self.take(&[("appendonly", "yes")], is_unset);
                 ("cluster-lossless", "yes")

@@ -1,0 +1,134 @@
+//! Compares append-only files with a snapshot file beside them, if no pool knows either of the two.
+//!
+//! The files themselves record when each snapshot was begun, and which pool wrote it. The times of the file system count only where a copy
+//! cannot have changed their meaning.
+
+use super::manifest::{AofPlace, Manifest};
+use crate::lineage;
+use crate::load::{Marks, marks_of, read_notes};
+use eagle_core::store::Keyspace;
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::ops::RangeInclusive;
+use std::path::Path;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// The AUX field of a base with the fingerprint of the snapshot file whose data the base includes.
+const BESIDE_NOTE: &str = "eagledb-beside";
+
+/// Which of the two a start should load.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Newer {
+    Files,
+    /// The snapshot is newer, or an operator has put it beside the server's own append-only files.
+    Snapshot,
+    /// The files do not tell.
+    Unknown,
+}
+
+/// The AUX field by which [`include`] recognises the snapshot file that `keyspace` was loaded from.
+pub(super) fn beside_note(keyspace: &Keyspace) -> (&'static str, String) {
+    (BESIDE_NOTE, hex::encode(keyspace.origin()))
+}
+
+/// The base of some append-only files, if it has the form of a snapshot.
+struct Base {
+    file: File,
+    marks: Marks,
+    beside: Option<String>,
+    /// An EagleDB server has written this very file, and nobody has copied it.
+    is_original: bool,
+}
+
+impl Base {
+    fn read(place: &AofPlace, manifest: &Manifest) -> io::Result<Option<Base>> {
+        let Some(path) = manifest.base.as_ref().map(|base| place.path_of(&base.name)) else {
+            return Ok(None);
+        };
+        let (file, mut beside) = (File::open(&path)?, None);
+        read_notes(&file, |name, value| {
+            if name == BESIDE_NOTE.as_bytes() {
+                beside = Some(value.to_owned());
+            }
+        })?;
+        let (marks, is_original) = (marks_of(&file)?, lineage::is_written_here(&file, &path)?);
+        Ok((marks.begun_s != 0).then_some(Base {
+            file,
+            marks,
+            beside,
+            is_original,
+        }))
+    }
+}
+
+/// Whether the server that wrote the files had loaded the snapshot with this fingerprint.
+pub fn include(place: &AofPlace, manifest: &Manifest, fingerprint: &[u8; 16]) -> bool {
+    let beside = Base::read(place, manifest)
+        .ok()
+        .flatten()
+        .and_then(|base| base.beside);
+    beside == Some(hex::encode(fingerprint))
+}
+
+/// Whether an EagleDB server has written the base of the files.
+pub fn are_of_eagledb(place: &AofPlace, manifest: &Manifest) -> bool {
+    Base::read(place, manifest).is_ok_and(|base| base.is_some_and(|base| base.marks.pool.is_some()))
+}
+
+/// Compares the files with the snapshot at `path`, which they do not [`include`]. `is_brought`: the last pool has known another file at
+/// that path.
+pub fn compare(
+    place: &AofPlace,
+    manifest: &Manifest,
+    path: &Path,
+    is_brought: bool,
+) -> io::Result<Newer> {
+    let (file, base) = (File::open(path)?, Base::read(place, manifest)?);
+    let marks = marks_of(&file)?;
+    let snapshot = begun(&file.metadata()?, &marks);
+    if let Some(base) = &base {
+        let is_unknown = base.beside.is_some()
+            && marks.pool != base.marks.pool
+            && !lineage::is_written_here(&file, path)?;
+        if base.is_original && (is_brought || is_unknown) {
+            return Ok(Newer::Snapshot);
+        }
+        // EagleDB marks the files when it goes on without them, and the caller has looked for that mark.
+        let are_of_eagledb = base.marks.pool.is_some() && marks.pool.is_some();
+        if are_of_eagledb || begun(&base.file.metadata()?, &base.marks).start() > snapshot.end() {
+            return Ok(Newer::Files);
+        }
+    }
+    let mut last = None;
+    for part in manifest.live().skip(usize::from(base.is_some())) {
+        let found = fs::metadata(place.path_of(&part.name))?;
+        last = Some(found).filter(|found| found.len() > 0).or(last);
+    }
+    let Some(last) = last else {
+        return Ok(Newer::Snapshot);
+    };
+    let written = last.modified()?;
+    // A copy has kept the time of the last write if that is before the copy's own creation.
+    let has_own_time = last
+        .created()
+        .is_ok_and(|born| born <= *snapshot.start() || written < born);
+    Ok(if written <= *snapshot.start() {
+        Newer::Snapshot
+    } else if has_own_time && written > *snapshot.end() {
+        Newer::Files
+    } else {
+        Newer::Unknown
+    })
+}
+
+/// When a snapshot was begun. It records only the second, but the creation of the original file tells the moment.
+fn begun(file: &Metadata, marks: &Marks) -> RangeInclusive<SystemTime> {
+    const SECOND: Duration = Duration::from_secs(1);
+    // A damaged file may name any time.
+    let second = UNIX_EPOCH + SECOND * u32::try_from(marks.begun_s).unwrap_or(u32::MAX);
+    match file.created() {
+        _ if marks.begun_s == 0 => UNIX_EPOCH..=SystemTime::now(),
+        Ok(born) if (second - SECOND..second + SECOND).contains(&born) => born..=born,
+        _ => second..=second + SECOND,
+    }
+}
