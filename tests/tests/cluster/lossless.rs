@@ -634,3 +634,42 @@ fn it_is_refused_by_name_with_redis_among_the_voters() {
         .call(&["CONFIG", "SET", "cluster-lossless", "yes"]);
     assert!(reply.expect_error().contains(&cluster.id(2)), "{reply:?}");
 }
+
+fn transaction(lines: &[&'static str]) -> Vec<Vec<&'static str>> {
+    let all = [&["MULTI"], lines, &["EXEC"]].concat();
+    all.iter().map(|line| line.split(' ').collect()).collect()
+}
+
+#[test]
+fn a_transaction_that_resets_a_primary_gets_its_reply() {
+    for reset in ["CLUSTER RESET HARD", "CLUSTER RESET SOFT"] {
+        let nodes = shard_with_witness("yes");
+        let mut client = nodes[PRIMARY].client();
+        let replies = client.pipeline(&transaction(&[reset, "PING"]));
+        let results = Vec::from_iter(replies[3].items().iter().map(Reply::text));
+        assert_eq!(results, ["OK", "PONG"]);
+        assert_eq!(client.cluster_info("cluster_known_nodes"), "1");
+    }
+}
+
+#[test]
+fn a_shard_refuses_a_transaction_only_if_its_reply_depends_on_the_data() {
+    let nodes = shard_with_witness("yes");
+    let [mut client, mut watcher] = [(); 2].map(|()| nodes[PRIMARY].client());
+    watcher.call(&["WATCH", "key"]).assert_ok();
+    let strict = "CONFIG SET min-replicas-to-write 1 cluster-lossless-timeout 300";
+    client.call(&Vec::from_iter(strict.split(' '))).assert_ok();
+    nodes[REPLICA].signal(Signal::STOP);
+    wait_until("the primary to refuse", LONG, || {
+        state(&nodes[PRIMARY]) == "refusing"
+    });
+    let refuses = |client: &mut Client, line| {
+        let error = client.pipeline(&transaction(&[line]))[2].error();
+        error.is_some_and(|error| error.contains("CLUSTERDOWN"))
+    };
+    for line in ["GET key", "DBSIZE", "EVAL return(1) 0"] {
+        assert!(refuses(&mut client, line), "{line}");
+    }
+    assert!(refuses(&mut watcher, "PING"));
+    assert!(!refuses(&mut client, "PING"));
+}

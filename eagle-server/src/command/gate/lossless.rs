@@ -60,8 +60,15 @@ pub(super) fn wait_after_pause(session: &Session, request: &Request<'_>) -> Resu
 
 /// Whether the reply depends on the data. Other commands are answered whatever the shard's state, such as INFO.
 fn shows_data(session: &Session, request: &Request<'_>) -> bool {
+    if request.is(Traits::RUNS_QUEUE) {
+        // Watched keys, and the conditions after the word EXEC, decide whether the queue runs.
+        let tests_keys = !session.watched.is_empty() || request.argv.len() > 1;
+        return tests_keys || request.commands().iter().any(uses_data);
+    }
     let is_queued = session.in_multi() && !request.is(Traits::NEVER_QUEUED);
-    let uses_data =
-        request.has(Flags::WRITE) || request.has(Flags::READONLY) || request.entry.runs_script();
-    request.is(Traits::RUNS_QUEUE) || uses_data && !is_queued
+    uses_data(request) && !is_queued
+}
+
+fn uses_data(request: &Request<'_>) -> bool {
+    request.has(Flags::WRITE) || request.has(Flags::READONLY) || request.entry.runs_script()
 }
