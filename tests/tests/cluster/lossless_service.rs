@@ -152,3 +152,35 @@ fn a_distant_replica_becomes_synchronous_under_writes() {
         client.cluster_info("cluster_lossless_copies") == "2"
     });
 }
+
+#[test]
+fn a_primary_does_not_hand_over_to_a_replica_that_waits_for_its_copy() {
+    let mut nodes = shard_of("yes", |_, launch| {
+        (launch.option("dialect", "valkey-9.1"))
+            .option("min-replicas-to-write", "1")
+            .option("cluster-lossless-timeout", "500")
+    });
+    serve(&nodes[PRIMARY], &["SET", "key", "kept"]);
+    let id = served(&nodes[PRIMARY], &["CLUSTER", "MYID"]).text();
+    let no_copy = ["CONFIG", "SET", "repl-diskless-sync-delay", "600"];
+    serve(&nodes[PRIMARY], &no_copy);
+    serve(&nodes[REPLICA], &["CLUSTER", "REPLICATE", "NO", "ONE"]);
+    wait_until("the primary to refuse", LONG, || {
+        state(&nodes[PRIMARY]) == "refusing"
+    });
+    serve(&nodes[REPLICA], &["CLUSTER", "REPLICATE", &id]);
+    wait_until("the replica to ask for a copy", LONG, || {
+        nodes[PRIMARY].client().info("connected_slaves") == "1"
+    });
+    nodes[PRIMARY].kill9();
+    // The copy comes later than the time after which a primary that refuses requests looks for a successor.
+    nodes[PRIMARY].set_option("repl-diskless-sync-delay", "6");
+    nodes[PRIMARY].set_option("cluster-node-timeout", "2000");
+    nodes[PRIMARY].start();
+    wait_until("the replica to have its copy", LONG, || {
+        assert!(!nodes[REPLICA].log().contains("Failover election won"));
+        state(&nodes[REPLICA]) == "synchronous"
+    });
+    let old = served(&nodes[PRIMARY], &["SET", "key", "new", "GET"]);
+    assert_eq!(old.text(), "kept");
+}

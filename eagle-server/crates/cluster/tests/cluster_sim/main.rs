@@ -126,6 +126,15 @@ fn three_nodes_survive_the_loss_of_any_one_at_any_instant() {
     check_outages(outages::short::run, &["lost node", "firewall"]);
 }
 
+/// The same variable lets this test run for longer.
+#[test]
+fn a_shard_with_a_good_copy_serves_however_long_a_synchronisation_takes() {
+    check_outages(
+        outages::slow_copies::run,
+        &["emptied replica", "delayed copy"],
+    );
+}
+
 /// With this seed, a replica suspects the other one, whose firewall lets no ping in. It is then elected.
 #[test]
 fn a_suspected_node_counts_again_if_only_its_own_pings_arrive() {

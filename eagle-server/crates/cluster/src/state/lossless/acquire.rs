@@ -140,7 +140,7 @@ impl ClusterState {
     }
 
     /// Rule 8.
-    fn has_granted_lease(&self) -> bool {
+    pub(super) fn has_granted_lease(&self) -> bool {
         let now_ms = self.lossless.progress.clock_ms;
         (self.lossless.replica.granted).is_some_and(|(_, at_ms)| now_ms < at_ms + LEASE_HONOURED_MS)
     }

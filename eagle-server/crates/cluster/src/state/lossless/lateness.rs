@@ -138,6 +138,12 @@ impl ClusterState {
         replica.behind_ticks * TICK_MS >= self.lossless.settings.timeout_ms
     }
 
+    /// Whether the replica is connected, and has acknowledged nothing yet, as during a full synchronisation.
+    fn is_synchronising(&self, id: &NodeId) -> bool {
+        let mut connected = self.lossless.progress.sent.iter();
+        connected.any(|(to, _)| to == id) && self.acknowledged(id).is_none()
+    }
+
     fn is_gone(&self, id: &NodeId) -> bool {
         let node = self.lookup(id).map(|key| self.node(key));
         self.is_forgotten(id)
@@ -243,6 +249,9 @@ impl ClusterState {
 
     /// Asks a replica to take over if this primary has refused requests for a node timeout, and no member keeps up. The other nodes still
     /// hear from this one, so they would never replace it.
+    ///
+    /// The replica must be complete, or it could only hand the shard back. It must not be amid a full synchronisation either. That ends the
+    /// wait by itself, whereas a failover would begin another one.
     pub(super) fn hand_over_if_stuck(&mut self) {
         const EVERY_TICKS: u64 = 20;
         let stuck_ticks = (self.lossless.primary.stalled_ticks)
@@ -267,6 +276,8 @@ impl ClusterState {
         let heirs = Vec::from_iter(members.filter(|key| {
             let node = self.node(*key);
             node.primary == Some(self.myself)
+                && (holder.replicas.get(&node.id)).is_some_and(|replica| replica.is_complete)
+                && !self.is_synchronising(&node.id)
                 && node.data_received_ms + ANSWER_MS >= self.now_ms
                 && !node.cannot_write()
                 && !node.flags.contains(NodeFlags::NOFAILOVER)

@@ -12,6 +12,7 @@
 //!    is lost, or the shard has resumed after a loss while the node was away.
 
 pub mod short;
+pub mod slow_copies;
 mod store;
 
 use crate::nodes_conf::nodes_conf;
@@ -49,6 +50,8 @@ struct Run {
     /// Whether a client writes that lossless failover does not cover.
     has_uncovered_client: bool,
     files: Files,
+    /// The time that a full synchronisation takes.
+    copy_ms: u64,
     /// The data of each host, by the host's index. The hosts of the tested shard have the lowest indexes. The other hosts only vote.
     stores: Vec<Store>,
     writes: Vec<Write>,
@@ -119,6 +122,7 @@ impl Run {
             // Not drawn, so that the seeds of `rare_outages_end_with_the_best_copy_too` keep their histories.
             has_uncovered_client: is_lossless && seed % 6 == 5,
             files,
+            copy_ms: 0,
             stores: (0..copies).map(|_| Store::default()).collect(),
             writes: Vec::new(),
             endings: Vec::new(),

@@ -55,6 +55,8 @@ pub(super) struct Store {
     /// The number of the host's last observed run, and the time at which that run started. Each restart begins a new run.
     life: Option<(u32, u64)>,
     is_reloaded: bool,
+    /// The node has deleted its data to leave the shard, and has no new copy yet.
+    is_emptied: bool,
     is_primary: bool,
     /// The config epoch that the node had when it last ran.
     epoch: u64,
@@ -74,6 +76,8 @@ struct Link {
     primary_life: u32,
     term: Option<Term>,
     is_closed: Arc<AtomicBool>,
+    /// During a full synchronisation: the time at which it ends.
+    copy_due_ms: Option<u64>,
 }
 
 impl Run {
@@ -82,7 +86,8 @@ impl Run {
     }
 
     pub(super) fn linked_to(&self, host: HostIndex) -> Option<HostIndex> {
-        self.stores[host].link.as_ref().map(|link| link.primary)
+        let link = self.stores[host].link.as_ref()?;
+        link.copy_due_ms.is_none().then_some(link.primary)
     }
 
     fn history(&self, data: &Data) -> impl Iterator<Item = usize> {
@@ -132,6 +137,16 @@ impl Run {
             Files::Snapshots => DataSource::Other,
             Files::Always | Files::EverySecond => DataSource::AppendOnlyFiles,
         };
+        self.publish(host);
+    }
+
+    /// `CLUSTER REPLICATE NO ONE`.
+    pub(super) fn leave_shard(&mut self, host: HostIndex) {
+        self.count("emptied replica");
+        (self.world).with(host, |state, now_ms| state.replicate_no_one(now_ms));
+        let store = &mut self.stores[host];
+        (store.data, store.on_disk, store.linked_ms) = Default::default();
+        store.is_emptied = true;
         self.publish(host);
     }
 
@@ -211,6 +226,9 @@ impl Run {
             return;
         };
         self.stores[host].epoch = state.my_claim().1;
+        if self.stores[host].is_emptied && self.owns_slot(host) {
+            self.fail(format!("host {host} is the primary, and has no copy"));
+        }
         let hosts = &self.world.hosts;
         let role = hosts[host].disk.split_once("myself,slave");
         let id = role.and_then(|(_, rest)| NodeId::parse(rest.split(' ').nth(1)?.as_bytes()));
@@ -361,7 +379,7 @@ impl Run {
                 && self.world.hear_each_other(host, *primary)
         };
         let primary = primary.filter(is_there);
-        let Some(link) = self.stores[host].link.take() else {
+        let Some(mut link) = self.stores[host].link.take() else {
             let is_due = self.world.rng.random_bool(0.2);
             self.stores[host].link = primary
                 .filter(|_| is_due)
@@ -374,6 +392,15 @@ impl Run {
             || link.is_closed.load(Relaxed)
         {
             self.gate(host).set_linked(None);
+            return gate.unlink(link.number);
+        }
+        let now_ms = self.world.now_ms;
+        let has_arrived = (link.copy_due_ms.take_if(|due_ms| now_ms >= *due_ms)).is_some();
+        if link.copy_due_ms.is_some() {
+            self.stores[host].link = Some(link);
+            return;
+        }
+        if has_arrived && self.synchronise(host, from).is_none() {
             return gate.unlink(link.number);
         }
         // With `appendfsync always`, a replica acknowledges only the writes that are in its files.
@@ -406,14 +433,26 @@ impl Run {
         let close = Box::new(move || flag.store(true, Relaxed));
         term.is_none_or(|term| self.gate(primary).link(number, id, term, close))
             .then_some(())?;
-        self.synchronise(host, primary)?;
+        let is_delayed = self.copy_ms > 0 && self.needs_copy(host, primary);
+        match is_delayed {
+            true => self.count("delayed copy"),
+            false => self.synchronise(host, primary)?,
+        }
         Some(Link {
             number,
             primary,
             primary_life: self.world.hosts[primary].life,
             term,
             is_closed,
+            copy_due_ms: is_delayed.then_some(self.world.now_ms + self.copy_ms),
         })
+    }
+
+    /// Whether `host` needs a full synchronisation, because the stream of `primary` does not continue its data.
+    fn needs_copy(&self, host: HostIndex, primary: HostIndex) -> bool {
+        let store = &self.stores[host];
+        let missing = self.missing(&store.data, &self.stores[primary].data);
+        store.is_reloaded || store.is_emptied || !missing.is_empty()
     }
 
     /// Synchronises `host` with `primary`, and checks laws 4 and 5: before a node gives up an acknowledged write it saves a copy, and it
@@ -449,7 +488,7 @@ impl Run {
                 theirs.position
             ));
         }
-        if !missing.is_empty() || self.stores[host].is_reloaded {
+        if self.needs_copy(host, primary) {
             self.gate(host).set_fsynced(false);
             self.world
                 .with(host, |state, _| state.note_full_sync(false));
@@ -461,7 +500,7 @@ impl Run {
             self.world.with(host, |state, _| state.note_replaced());
         }
         let store = &mut self.stores[host];
-        store.was_left_out = false;
+        (store.was_left_out, store.is_emptied) = (false, false);
         (store.data, store.is_reloaded, store.linked_ms) = (theirs, false, Some(self.world.now_ms));
         self.stores[primary].is_reloaded = false;
         self.publish(host);
@@ -483,13 +522,14 @@ impl Run {
                 .map(|at_ms| self.world.now_ms - at_ms),
             is_still: store.is_paused,
         };
+        let is_linked = self.linked_to(host).is_some();
         let guard = self.world.guard_mut(host);
         guard.copy.position = match store.data.last_write {
             Some(_) => store.data.position.clone(),
             None => Position::default(),
         };
         (guard.copy.keys, guard.copy.is_intact) = (store.data.last_write.is_some().into(), true);
-        guard.is_linked = Some(store.link.is_some());
+        guard.is_linked = Some(is_linked);
         let host = &mut self.world.hosts[host];
         host.replication = view;
         host.state
