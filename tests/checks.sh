@@ -30,9 +30,10 @@ case ${1:-} in
     ;;
   lints)
     inputs .
-    # The first leaves out a test that plain `cargo test` does not run.
-    for targets in --all-targets --test=linked; do
-      cargo clippy --workspace "$targets" --locked --keep-going -- -D warnings -D deprecated_in_future
+    # The second is a test that plain `cargo test` does not run. The third is the program as users build it, without the feature `testing`.
+    for targets in '--workspace --all-targets' '--workspace --test=linked' --bin=eagledb; do
+      # shellcheck disable=SC2086
+      cargo clippy $targets --locked --keep-going -- -D warnings -D deprecated_in_future
     done
     ;;
   docs)

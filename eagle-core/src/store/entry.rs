@@ -391,6 +391,7 @@ impl<'a> StringValue<'a> {
     }
 
     /// Whether the text has no bytes.
+    #[cfg(any(test, feature = "testing"))]
     pub fn is_empty(&self) -> bool {
         self.text().is_empty()
     }
