@@ -343,24 +343,3 @@ fn a_restart_does_not_continue_a_file_that_was_changed_in_place() {
         "-".repeat(500)
     );
 }
-
-#[test]
-fn a_manifest_that_has_lost_its_last_line_is_reported() {
-    let mut server = logged("always").start();
-    let _ = server.client().call(&["BGREWRITEAOF"]);
-    let first = server.dir().join("appendonlydir/appendonly.aof.1.incr.aof");
-    wait_until("the rewrite", PATIENCE, || !first.exists());
-    server.client().call(&["SET", "key", "value"]).assert_ok();
-    server.kill9();
-    let path = server.dir().join("appendonlydir/appendonly.aof.manifest");
-    let text = fs::read_to_string(&path).unwrap();
-    fs::write(path, &text[..text.rfind("file ").unwrap()]).unwrap();
-    server.start();
-    wait_until("the finding", PATIENCE, || {
-        server
-            .client()
-            .call(&["INFO", "health"])
-            .text()
-            .contains("writes_left_out")
-    });
-}

@@ -373,7 +373,7 @@ fn a_new_installation_loads_the_snapshot_of_redis() {
 
 #[test]
 fn a_snapshot_that_is_not_loaded_is_kept_and_reported() {
-    let mut server = Preset::Durable.launch().start();
+    let mut server = Preset::Durable.launch().option("appendonly", "yes").start();
     server.client().call(&["SET", "own", "v"]).assert_ok();
     assert!(server.stop().success());
     let [path, kept] = ["dump.rdb", "dump.rdb.unused-1"].map(|name| server.dir().join(name));

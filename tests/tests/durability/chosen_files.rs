@@ -12,7 +12,7 @@ use eagledb_tests::sketches::must_run;
 use eagledb_tests::{Launch, Server, tool, wait_until};
 use tempfile::TempDir;
 
-use crate::default_log::{cut_power_and_start, plain};
+use crate::default_log::{cut_power_and_start, plain, wait_logged};
 
 fn with_files() -> [Launch; 2] {
     [plain(), Preset::Durable.launch()]
@@ -120,7 +120,7 @@ fn the_own_snapshot_never_displaces_later_writes() {
         cut_power_and_start(&mut server);
         save(&server);
         set_day(&server, "Friday");
-        must_run(&mut server.client(), "WAITAOF 1 0 0");
+        wait_logged(&server);
         server.kill9();
         fs::remove_file(server.dir().join("eagle.pool")).unwrap();
         let copied = copy(server.dir());
@@ -218,7 +218,7 @@ fn a_manifest_without_its_last_line_loses_nothing() {
     {
         let mut server = launch.start();
         set_day(&server, "Friday");
-        must_run(&mut server.client(), "WAITAOF 1 0 0");
+        wait_logged(&server);
         server.kill9();
         if !keeps_pool {
             fs::remove_file(server.dir().join("eagle.pool")).unwrap();

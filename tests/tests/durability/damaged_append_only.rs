@@ -349,6 +349,8 @@ fn an_empty_snapshot_is_refused_as_a_base_and_an_unlisted_file_is_kept() {
     fs::write(&base, snapshot).unwrap();
     let writes = fs::read(folder.join("appendonly.aof.1.incr.aof")).unwrap();
     let first_line = "file appendonly.aof.1.base.rdb seq 1 type b\n";
+    // With a later base beside it, the unlisted file need not continue the listed one.
+    fs::write(folder.join("appendonly.aof.2.base.rdb"), "").unwrap();
     fs::write(folder.join("appendonly.aof.manifest"), first_line).unwrap();
     assert_eq!(keys(&mut server), "");
     assert_eq!(

@@ -7,6 +7,7 @@ use eagledb_tests::archives::text;
 use eagledb_tests::damage::reboot;
 use eagledb_tests::disk::Disk;
 use eagledb_tests::replicas::LONG;
+use eagledb_tests::sketches::must_run;
 use eagledb_tests::{Launch, Server, wait_until};
 
 /// A server whose files have their defaults.
@@ -14,14 +15,19 @@ pub fn plain() -> Launch {
     Launch::eagledb().with_default_snapshots()
 }
 
+/// Waits until the append-only files have all writes. WAITAOF waits only for the writes of its own connection.
+pub fn wait_logged(server: &Server) {
+    let mut client = server.client();
+    for line in ["SET last v", "DEL last", "WAITAOF 1 0 0"] {
+        must_run(&mut client, line);
+    }
+}
+
 /// Cuts the power once the append-only files have all writes, and starts the server again.
 pub fn cut_power_and_start(server: &mut Server) {
     let setting = |name| server.client().call(&["CONFIG", "GET", name]).items()[1].text();
     let pool = Path::new(&setting("dir")).join(setting("pool-path"));
-    server
-        .client()
-        .call(&["WAITAOF", "1", "0", "0"])
-        .assert_no_error();
+    wait_logged(server);
     server.kill9();
     reboot(&pool);
     server.start();
@@ -145,7 +151,7 @@ fn a_full_disk_prevents_no_start_and_health_says_so() {
     };
     wait_until("health to report the files", LONG, is_failing);
     disk.empty();
-    server.client().call(&["BGREWRITEAOF"]);
+    server.client().call(&["BGREWRITEAOF"]).assert_no_error();
     wait_until("the files", LONG, || {
         !is_failing() && server.client().info("aof_rewrite_in_progress") == "0"
     });

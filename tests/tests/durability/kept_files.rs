@@ -31,7 +31,7 @@ fn wait_rewritten(server: &Server) {
 
 #[test]
 fn each_snapshot_that_is_copied_beside_a_new_pool_is_kept() {
-    let mut server = Preset::Durable.launch().start();
+    let mut server = Preset::Durable.launch().option("appendonly", "yes").start();
     must_run(&mut server.client(), "SET own 1");
     must_run(&mut server.client(), "SAVE");
     let (earlier, pool) = (read(&server, "dump.rdb"), server.dir().join("eagle.pool"));
@@ -60,7 +60,7 @@ fn each_snapshot_that_is_copied_beside_a_new_pool_is_kept() {
 
 #[test]
 fn a_second_snapshot_does_not_destroy_the_first() {
-    let mut server = Preset::Durable.launch().start();
+    let mut server = Preset::Durable.launch().option("appendonly", "yes").start();
     must_run(&mut server.client(), "SET own 1");
     for letter in *b"aba" {
         server.kill9();

@@ -51,15 +51,16 @@ fn a_released_pool_is_served() {
         // It has got checksums, also for the values that have not changed.
         let pool = server.dir().join("eagle.pool");
         let frames = Vec::from_iter(PoolImage::read(&pool).frames.into_keys());
-        let is_noticed = |eighth: &usize| {
-            let at = frames[frames.len() * eighth / 8];
+        let is_noticed = |sample: &usize| {
+            let at = frames[frames.len() * sample / 32];
             flip(&pool, at);
             let check = admin::run(&["pool", "check", pool.to_str().unwrap()]).in_time();
             flip(&pool, at);
             check.code == 1 && check.text.contains("checksum")
         };
         // A few frames are free, and have no checksum.
-        assert!((1..8).filter(is_noticed).count() >= 4, "{}", recording.name);
+        let noticed = (1..32).filter(is_noticed).count();
+        assert!(noticed >= 16, "{}: {noticed}", recording.name);
     }
 }
 

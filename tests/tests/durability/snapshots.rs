@@ -217,6 +217,7 @@ fn without_a_pool_the_snapshot_is_the_memory() {
     let mut server = Launch::eagledb()
         .option("pool-path", "")
         .option("save", "3600 1")
+        .option("appendonly", "no")
         .start();
     let mut client = server.client();
     fill(&mut client);
@@ -370,7 +371,8 @@ fn a_damaged_snapshot_is_refused_and_left_alone() {
             damaged
         );
         let left = fs::read_dir(&dir).expect("it is there").count();
-        assert!(left <= 2, "{what}: {left} files after two tries");
+        // The snapshot, the pool, and the folder of the append-only files.
+        assert!(left <= 3, "{what}: {left} files after two tries");
     }
 }
 
