@@ -110,14 +110,35 @@ pub fn load(client: &mut Client, library: &str, function: &str, result: &str) {
     assert_eq!(client.call(&["FUNCTION", "LOAD", &code]).text(), library);
 }
 
-/// The results are those of Redis 8.8, which however only logs a clash of names, and takes the slots without any function.
+#[test]
+fn an_import_replaces_no_library_of_the_target() {
+    let pair = pair();
+    load(&mut pair.client(0), "both", "both", "source");
+    load(&mut pair.client(0), "new", "new", "source");
+    load(&mut pair.client(1), "both", "both", "target");
+    let before = pair.at(1, "FUNCTION DUMP");
+    // The source hands out its libraries, but the target would not get the slot.
+    pair.at(0, "DEBUG SLOTMIGRATION PREVENT-PAUSE 1")
+        .assert_ok();
+    pair.at(1, &format!("CLUSTER MIGRATION IMPORT {SLOT} {SLOT}"))
+        .assert_no_error();
+    wait_until("the import to fail", PATIENCE, || {
+        assert_eq!(pair.at(1, "FUNCTION DUMP"), before);
+        pair.field(1, "state") == "failed"
+    });
+    let message = pair.outcome(1).unwrap_err();
+    assert!(message.contains("library 'both' differs"), "{message}");
+    assert_eq!(pair.at(1, "FUNCTION DUMP"), before);
+}
+
+/// Redis 8.8 only logs a clash of names, and takes the slots without any function.
 #[test]
 fn an_import_brings_the_functions_of_the_source() {
     let mut pair = pair();
     let replica = pair.0.add_replica(Launch::eagledb(), 1);
     load(&mut pair.client(0), "both", "both", "source");
     load(&mut pair.client(0), "new", "new", "source");
-    load(&mut pair.client(1), "both", "both", "target");
+    load(&mut pair.client(1), "both", "both", "source");
     load(&mut pair.client(1), "own", "own", "target");
     load(&mut pair.client(1), "clash", "new", "target");
     let results = |pair: &Pair, node| {
@@ -138,7 +159,7 @@ fn an_import_brings_the_functions_of_the_source() {
         message.ends_with("Function new already exists"),
         "{message}"
     );
-    assert_eq!(results(&pair, 1), texts(["target"; 3]));
+    assert_eq!(results(&pair, 1), texts(["source", "target", "target"]));
 
     pair.at(1, "FUNCTION DELETE clash").assert_ok();
     pair.at(1, &import).assert_no_error();

@@ -1,5 +1,7 @@
-//! The function libraries that come with CLUSTER MIGRATION IMPORT, as in Redis 8.8: the target takes those of the source,
-//! in place of its own of the same names, and keeps its others.
+//! The function libraries that come with CLUSTER MIGRATION IMPORT: the target adds those of the source that it lacks.
+//!
+//! Redis 8.8 also replaces the target's libraries of the same names. Here such an import fails before it changes anything. The target's own
+//! slots may need its version, and the import may still fail after the libraries have come.
 
 use super::link::Link;
 use super::{Cause, Failure};
@@ -47,7 +49,7 @@ pub(super) fn fetch(node: &Node, job: &Job) -> Result<(), Failure> {
     }
 }
 
-/// Does the work of FUNCTION RESTORE with REPLACE, and replicates that command.
+/// Does the work of FUNCTION RESTORE, and replicates that command.
 fn load(node: &Node, job: &Job, codes: &[&[u8]]) -> Result<(), Failure> {
     let (guard, mut worker) = (node.keyspace.pin(), node.keyspace.worker());
     let mut view = node
@@ -70,6 +72,15 @@ fn load(node: &Node, job: &Job, codes: &[&[u8]]) -> Result<(), Failure> {
     }
     let payload = dump::seal(encode(&new));
     let mut libraries = Libraries::clone(&node.scripts.functions.snapshot());
+    for own in libraries.iter() {
+        if (new.iter()).any(|it| it.name == own.name && it.code != own.code) {
+            return Err(lasting(format!(
+                "The library '{}' differs between the two nodes. Give both the same code, with FUNCTION LOAD REPLACE",
+                own.name
+            )));
+        }
+    }
+    // Another import may have added the same libraries meanwhile.
     libraries.join(new, Policy::Replace).map_err(lasting)?;
     view.set_catalogue(&encode(&libraries)).map_err(lasting)?;
     node.scripts.replace_libraries(libraries);
