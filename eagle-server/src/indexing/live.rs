@@ -73,6 +73,8 @@ pub(super) struct Live {
     pub stored: Arc<HashMap<u64, IndexPart>>,
     /// When the index was last queried or defined. All states share it.
     pub used_at: Arc<Mutex<Instant>>,
+    /// When a command for single documents last named the index. All states share it.
+    pub document_used_at: Arc<Mutex<Instant>>,
 }
 
 impl Live {
@@ -90,6 +92,7 @@ impl Live {
             built_fields: 0,
             stored: Arc::default(),
             used_at: Arc::new(Mutex::new(Instant::now())),
+            document_used_at: Arc::new(Mutex::new(Instant::now())),
         }
     }
 

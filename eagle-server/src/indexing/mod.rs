@@ -286,8 +286,26 @@ impl Indexes {
 
     /// Resets the idle time of a temporary index. Call it for a command that uses the index without reading it.
     pub(crate) fn note_use(&self, keyspace: &Keyspace, db: u8, name: &[u8]) {
-        if let Some(live) = self.published(keyspace).load().indexes.find(db, name) {
+        if let Some(live) = self.published(keyspace).load().indexes.find(db, name)
+            && live.index.schema().idle_seconds_max.is_some()
+        {
             live.note_use();
+            *live.document_used_at.lock() = Instant::now();
+        }
+    }
+
+    /// The time since the last [`Indexes::note_use`] of an index, or since this node has got the index.
+    pub(crate) fn unused_for(&self, keyspace: &Keyspace, db: u8, name: &[u8]) -> Option<Duration> {
+        let state = self.published(keyspace).load();
+        let live = state.indexes.find(db, name)?;
+        Some(live.document_used_at.lock().elapsed())
+    }
+
+    /// Records that another node has used a temporary index at that time.
+    pub(crate) fn note_use_at(&self, keyspace: &Keyspace, db: u8, name: &[u8], at: Instant) {
+        if let Some(live) = self.published(keyspace).load().indexes.find(db, name) {
+            let mut used_at = live.used_at.lock();
+            *used_at = at.max(*used_at);
         }
     }
 

@@ -418,6 +418,42 @@ fn skipinitialscan_and_temporary_hold_on_all_nodes() {
 }
 
 #[test]
+fn a_temporary_index_stays_while_any_node_uses_its_documents() {
+    let mut cluster = patient(Cluster::forwarding());
+    let replica = cluster.add_replica(Launch::eagledb(), 2);
+    let (nodes, client) = (&cluster.nodes, &mut cluster.nodes[0].client());
+    // The first node decides when the time is up, and the third has the keys.
+    let uses = [
+        (2, "FT.ADD add add{foo} 1 REPLACE FIELDS n 1"),
+        (2, "FT.DEL del none{foo}"),
+        (2, "FT.GET get get{foo}"),
+        (replica, "FT.GET read read{foo}"),
+    ];
+    let mut users = uses.map(|(node, line)| (nodes[node].client(), line));
+    run(&mut users[3].0, "READONLY").assert_ok();
+    let used = ["add", "del", "get", "read"];
+    for (name, seconds) in used.map(|name| (name, 4)).into_iter().chain([("idle", 6)]) {
+        assert_eq!(run(client, &format!("HSET {name}{{foo}} n 1")).int(), 1);
+        let create =
+            format!("FT.CREATE {name} TEMPORARY {seconds} PREFIX 1 {name} SCHEMA n NUMERIC");
+        spread(nodes, client, &create);
+    }
+    wait_until("the replica to have the indexes", PATIENCE, || {
+        listed(&mut nodes[replica].client()).contains(&"read".to_owned())
+    });
+    wait_until("the idle index to be dropped", PATIENCE, || {
+        for (user, line) in &mut users {
+            assert_eq!(run(user, line).error(), None, "{line}");
+        }
+        listed(client) == used
+    });
+    assert_eq!(run(client, "DBSIZE").int(), 4);
+    wait_until("the others to be dropped without use", PATIENCE, || {
+        listed(client).is_empty()
+    });
+}
+
+#[test]
 fn a_change_among_many_indexes_is_appended_to_their_file() {
     let mut cluster = patient(Cluster::forwarding());
     let client = &mut cluster.nodes[0].client();

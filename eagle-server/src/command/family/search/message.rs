@@ -175,6 +175,8 @@ pub(super) enum Step {
     Run(Option<Frequencies>),
     Info,
     Delete,
+    /// Tells for how long the node has not used a temporary index. The reply is an `Option<Duration>`, not an [`Answer`].
+    Unused,
 }
 
 /// The result of a step for some keys.

@@ -256,6 +256,10 @@ pub(super) fn shard(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     if matches!(ask.step, Step::Delete) != cx.entry.has(Flags::WRITE) || ask.order.db != cx.db() {
         return Err(MALFORMED);
     }
+    if let Step::Unused = ask.step {
+        let unused = (cx.node.indexes()).unused_for(&cx.node.keyspace, cx.db(), &ask.index);
+        return reply_raw(cx, &for_node(&unused));
+    }
     let schema = cx.node.indexes().schema(&cx.view, cx.db(), &ask.index);
     let Some(schema) = schema.filter(|schema| identity(schema) == ask.identity) else {
         return reply_raw(cx, &for_node(&Answer::Differs));

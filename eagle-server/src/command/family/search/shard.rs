@@ -6,6 +6,7 @@
 use super::message::{Answer, Part, Search, Share, Step, after};
 use super::{erase, error};
 use crate::command::request::errors::{CommandError, LOADING};
+use crate::command::service::search::peers::MALFORMED;
 use crate::command::service::search::threads;
 use crate::indexing::{Need, Opened};
 use crate::node::Node;
@@ -312,6 +313,7 @@ impl Attempt<'_> {
                 left.union_with(&erase::aside(self.node, search, index, &scope, topology)?);
                 Part::Deleted
             }
+            Step::Unused => return Err(MALFORMED.into()),
         };
         Ok(Some(Answer::Done {
             part,

@@ -3,22 +3,30 @@
 //! In a cluster, one node decides when a temporary index expires: the owner of the index's first slot, because every query reaches that
 //! node. The other nodes treat the index as in use. So its idle time starts again after a failover or a slot migration. A standby never
 //! expires an index itself; it follows its source.
+//!
+//! FT.ADD, FT.DEL, FT.GET and FT.MGET reach only the node of their key. So the deciding node asks all others before it drops an index.
 
 use super::define::drop_with_keys_aside;
-use super::message::Search;
+use super::message::{Ask, Search, Share, Step, identity};
 use crate::command::request::errors::CommandError;
-use crate::command::service::search::definitions;
+use crate::command::service::search::peers::{self, Failure, Sender};
+use crate::command::service::search::{definitions, spreading};
 use crate::node::{Node, Thread};
 use eagle_base::log::user_data;
 use eagle_base::progress;
+use eagle_cluster::SlotSet;
 use eagle_search::schema::Schema;
+use futures_util::future::join_all;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::runtime::Builder;
 use tokio::task::LocalSet;
 
 const PERIOD: Duration = Duration::from_millis(250);
+
+/// How long another node may take to say when it has last used an index.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
 fn decides(node: &Node, schema: &Schema) -> bool {
     definitions::takes_writes(node)
@@ -69,8 +77,58 @@ pub(crate) fn drop_idle(node: &Arc<Node>, stop: &AtomicBool) {
 /// The drops before this one may have taken long.
 async fn drop_if_idle(thread: &Thread, db: u8, schema: &Arc<Schema>) -> Result<(), CommandError> {
     let node = &thread.node;
-    if !decides(node, schema) || !node.indexes().is_idle(&node.keyspace, db, schema) {
+    let is_due = || decides(node, schema) && node.indexes().is_idle(&node.keyspace, db, schema);
+    if !is_due() {
         return Ok(());
     }
-    drop_with_keys_aside(thread, Search::of_node(db, schema.clone())?).await
+    let search = Search::of_node(db, schema.clone())?;
+    collect_uses(thread, &search).await?;
+    match is_due() {
+        true => drop_with_keys_aside(thread, search).await,
+        false => Ok(()),
+    }
+}
+
+/// Takes over the last use of the index at each other node. If a node does not tell it, the idle time starts again.
+async fn collect_uses(thread: &Thread, search: &Search) -> Result<(), CommandError> {
+    let (node, db, name) = (&thread.node, search.order.db, &search.schema.name);
+    let Some(cluster) = &node.cluster else {
+        return Ok(());
+    };
+    let ask = Ask {
+        order: search.order.clone(),
+        index: name.clone(),
+        identity: identity(&search.schema),
+        step: Step::Unused,
+        share: Share {
+            slots: SlotSet::new(),
+            answered_keys: None,
+        },
+        tuning: search.order.settings.tuning.clone(),
+    };
+    let (topology, sender) = (Arc::clone(&cluster.topology()), Sender::of(thread));
+    let (others, until) = (
+        Vec::from_iter(spreading::others(&topology)),
+        Instant::now() + ANSWER_TIME_MAX,
+    );
+    let answers = others
+        .iter()
+        .map(|peer| peers::ask::<Option<Duration>>(&sender, (peer, db), "FT._SHARD", &ask, until));
+    let answers = join_all(answers).await;
+    let (indexes, now) = (node.indexes(), Instant::now());
+    for (peer, answer) in others.into_iter().zip(answers) {
+        match answer {
+            Ok(unused) => {
+                if let Some(at) = unused.and_then(|time| now.checked_sub(time)) {
+                    indexes.note_use_at(&node.keyspace, db, name, at);
+                }
+            }
+            Err(Failure::Foreign) => {}
+            Err(failure) => {
+                indexes.note_use_at(&node.keyspace, db, name, now);
+                return Err(failure.into_error(peer));
+            }
+        }
+    }
+    Ok(())
 }

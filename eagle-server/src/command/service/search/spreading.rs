@@ -131,7 +131,7 @@ pub(in crate::command) async fn exchange(
 }
 
 /// The other nodes that are not known to have failed.
-fn others(topology: &Topology) -> impl Iterator<Item = &TopologyNode> {
+pub(in crate::command) fn others(topology: &Topology) -> impl Iterator<Item = &TopologyNode> {
     let gone = NodeFlags::FAIL.with(NodeFlags::NOADDR);
     let nodes = topology
         .nodes()
