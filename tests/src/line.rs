@@ -26,6 +26,8 @@ struct Shared {
     target: u16,
     /// The time that bytes take in each direction.
     delay: Duration,
+    /// The time for which each byte occupies the line.
+    byte_time: Duration,
     /// Nothing passes on new connections.
     is_cut: AtomicBool,
     connections: Mutex<Vec<Connection>>,
@@ -47,12 +49,24 @@ impl Line {
 
     /// The same over a distance: bytes take `delay` in each direction.
     pub fn delayed(target: u16, delay: Duration) -> Line {
-        let port = Port::claim();
-        let shared = Arc::new(Shared {
+        Line::open(Shared {
             target,
             delay,
             ..Shared::default()
-        });
+        })
+    }
+
+    /// A line that takes all bytes at once, and delivers them at this rate.
+    pub fn narrow(target: u16, bytes_per_second: u32) -> Line {
+        Line::open(Shared {
+            target,
+            byte_time: Duration::from_secs(1) / bytes_per_second,
+            ..Shared::default()
+        })
+    }
+
+    fn open(shared: Shared) -> Line {
+        let (port, shared) = (Port::claim(), Arc::new(shared));
         let listener = TcpListener::bind(("127.0.0.1", port.number())).expect("the port is free");
         let line = Line {
             port,
@@ -124,7 +138,7 @@ impl Connection {
             (far, near, Arc::default()),
         ];
         let threads = ends.map(|(from, to, is_closed)| {
-            let chunks = read(from, is_closed, shared.delay);
+            let chunks = read(from, is_closed, shared.delay, shared.byte_time);
             let (shared, is_held) = (shared.clone(), is_held.clone());
             let is_stopped = move || is_held.load(ORDER) || was_cut && shared.is_cut.load(ORDER);
             spawn(move || pass_on(&chunks, to, is_stopped))
@@ -142,14 +156,17 @@ fn read(
     mut from: TcpStream,
     is_closed: Arc<AtomicBool>,
     delay: Duration,
+    byte_time: Duration,
 ) -> Receiver<(Instant, Vec<u8>)> {
     let (sender, chunks) = channel();
     spawn(move || {
         let mut room = vec![0; 64 * 1024];
+        let mut free_at = Instant::now();
         // A reset is an end as well.
         while let Ok(count @ 1..) = from.read(&mut room) {
+            free_at = free_at.max(Instant::now()) + byte_time * count as u32;
             // Nobody takes it if the other end is closed.
-            let _ = sender.send((Instant::now() + delay, room[..count].to_vec()));
+            let _ = sender.send((free_at + delay, room[..count].to_vec()));
         }
         is_closed.store(true, ORDER);
     });

@@ -1,8 +1,8 @@
 //! A lossless shard that has its data and a majority serves: after its voters have changed, and after odd failures.
 
 use crate::lossless::{
-    NEVER_MS, PRIMARY, REPLICA, WITNESS, sent, serve, served, shard_of, shard_with_witness, state,
-    wait_synchronous,
+    NEVER_MS, PRIMARY, REPLICA, WITNESS, has_full_record, sent, serve, served, shard_of,
+    shard_with_witness, state, wait_synchronous,
 };
 use crate::lost_data::cluster;
 use eagledb_tests::line::Line;
@@ -121,7 +121,7 @@ fn a_primary_that_hears_nobody_does_not_drop_its_replica() {
     wait_until("the primary to refuse", LONG, || {
         state(&nodes[PRIMARY]) == "refusing"
     });
-    assert!(crate::lossless::has_full_record(&nodes[WITNESS]));
+    assert!(has_full_record(&nodes[WITNESS]));
     nodes[PRIMARY].kill9();
     assert_eq!(served(&nodes[REPLICA], &["GET", "key"]).text(), "kept");
 }
@@ -183,4 +183,98 @@ fn a_primary_does_not_hand_over_to_a_replica_that_waits_for_its_copy() {
     });
     let old = served(&nodes[PRIMARY], &["SET", "key", "new", "GET"]);
     assert_eq!(old.text(), "kept");
+}
+
+/// A shard whose node timeout never passes, so that only `cluster-lossless-timeout` ends a wait.
+fn shard_with_key(options: &[(&str, &str)]) -> Vec<Server> {
+    let nodes = shard_of("yes", |_, launch| {
+        (options.iter()).fold(launch, |launch, (name, value)| launch.option(name, value))
+    });
+    serve(&nodes[PRIMARY], &["SET", "key", "old"]);
+    nodes
+}
+
+/// The primary acknowledges a write, and the voters know by then that the replica lacks it.
+fn assert_goes_on_alone(nodes: &[Server]) {
+    let timeout = ["CONFIG", "SET", "cluster-lossless-timeout", "1000"];
+    serve(&nodes[PRIMARY], &timeout);
+    let mut writer = nodes[PRIMARY].client();
+    writer.call(&["SET", "key", "new"]).assert_ok();
+    assert_eq!(writer.cluster_info("cluster_lossless_copies"), "1");
+}
+
+fn assert_replica_returns_with_the_write(nodes: &mut [Server]) {
+    wait_synchronous(nodes, REPLICA);
+    nodes[PRIMARY].kill9();
+    assert_eq!(served(&nodes[REPLICA], &["GET", "key"]).text(), "new");
+}
+
+#[test]
+fn writers_go_on_without_a_replica_that_runs_a_long_script() {
+    let mut nodes = shard_with_key(&[("busy-reply-threshold", "100")]);
+    let mut reader = nodes[REPLICA].client();
+    reader.call(&["READONLY"]).assert_ok();
+    let script = "redis.call('get', KEYS[1]) while true do end";
+    reader.send(&["EVAL_RO", script, "1", "key"]).unwrap();
+    reader.flush().unwrap();
+    wait_until("the script to be slow", LONG, || {
+        nodes[REPLICA].log().contains("Slow script detected")
+    });
+    assert_goes_on_alone(&nodes);
+    serve(&nodes[REPLICA], &["SCRIPT", "KILL"]);
+    assert!(reader.receive().unwrap().expect_error().contains("killed"));
+    assert_replica_returns_with_the_write(&mut nodes);
+}
+
+#[test]
+fn writers_go_on_without_a_replica_whose_disk_hangs() {
+    let mut nodes = shard_with_key(&[("appendonly", "yes"), ("appendfsync", "always")]);
+    wait_until("the replica to have its files", LONG, || {
+        let mut client = nodes[REPLICA].client();
+        client.info("aof_rewrite_in_progress") == "0" && client.info("aof_rewrite_scheduled") == "0"
+    });
+    serve(&nodes[REPLICA], &["DEBUG", "AOF-FLUSH-SLEEP", "600000000"]);
+    assert_goes_on_alone(&nodes);
+    nodes[REPLICA].kill9();
+    nodes[REPLICA].start();
+    assert_replica_returns_with_the_write(&mut nodes);
+}
+
+#[test]
+fn writers_go_on_without_a_replica_that_cannot_log_in() {
+    let mut nodes = shard_with_key(&[]);
+    let log_in_as = |nodes: &[Server], user, password| {
+        let login = ["CONFIG", "SET", "masteruser", user, "masterauth", password];
+        serve(&nodes[REPLICA], &login);
+    };
+    log_in_as(&nodes, "unknown", "wrong");
+    serve(&nodes[PRIMARY], &["CLIENT", "KILL", "TYPE", "replica"]);
+    assert_goes_on_alone(&nodes);
+    log_in_as(&nodes, "", "");
+    assert_replica_returns_with_the_write(&mut nodes);
+}
+
+/// The line takes the whole value from the primary at once, so only the replica sees the progress.
+#[test]
+fn a_replica_stays_synchronous_while_a_large_value_arrives_slowly() {
+    const BYTES_PER_SECOND: u32 = 500_000;
+    let nodes = shard_with_key(&[]);
+    let line = Line::narrow(nodes[PRIMARY].port(), BYTES_PER_SECOND);
+    let port = line.port().to_string();
+    let announce = ["CONFIG", "SET", "cluster-announce-port", &port];
+    serve(&nodes[PRIMARY], &announce);
+    wait_until("the replica to use the line", LONG, || {
+        let mut client = nodes[REPLICA].client();
+        client.info("master_port") == port && client.info("master_link_status") == "up"
+    });
+    serve(&nodes[PRIMARY], &["SET", "key", "new"]);
+    let timeout = ["CONFIG", "SET", "cluster-lossless-timeout", "2000"];
+    serve(&nodes[PRIMARY], &timeout);
+    let value = "v".repeat(5 * BYTES_PER_SECOND as usize);
+    let mut writer = sent(&nodes[PRIMARY], &["SET", "key", &value]);
+    writer.receive().unwrap().assert_ok();
+    assert!(has_full_record(&nodes[WITNESS]));
+    let mut reader = nodes[REPLICA].client();
+    reader.call(&["READONLY"]).assert_ok();
+    assert_eq!(reader.call(&["STRLEN", "key"]).int(), value.len() as i64);
 }

@@ -58,6 +58,8 @@ pub struct Gate {
     lease_until_ms: AtomicU64,
     /// The time from which [`Gate::is_in_doubt`], by the steady clock and by the wall clock. Each is inverted, so that the default is never.
     doubt_ms: [AtomicU64; 2],
+    /// See [`Progress::received`].
+    received: AtomicU64,
     inner: Mutex<Inner>,
     reporter: OnceLock<Reporter>,
     /// Notified when a pending reply may have become confirmed or void.
@@ -316,7 +318,15 @@ impl Gate {
 
     /// See [`Progress::linked_in`].
     pub fn set_linked(&self, term: Option<Term>) {
-        self.inner.lock().linked_in = term;
+        let mut inner = self.inner.lock();
+        if std::mem::replace(&mut inner.linked_in, term) != term {
+            self.received.store(0, Relaxed);
+        }
+    }
+
+    /// See [`Progress::received`].
+    pub fn note_received(&self, offset: u64) {
+        self.received.store(offset, Relaxed);
     }
 
     /// See [`Progress::is_fsynced`].
@@ -347,6 +357,7 @@ impl Gate {
                 .map(|link| (link.replica, link.sent))
                 .collect(),
             linked_in: inner.linked_in,
+            received: self.received.load(Relaxed),
             is_fsynced: inner.is_fsynced,
             is_ending: inner.is_ending,
         }

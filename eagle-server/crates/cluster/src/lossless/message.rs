@@ -31,6 +31,9 @@ pub enum Message {
         sent_ms: u64,
         is_complete: bool,
     },
+    /// Follows a grant if the replica has read the stream up to `offset`, and has applied less, as amid a large value. It only shows
+    /// progress, and acknowledges nothing. Release 0.6.0 neither sends nor reads it.
+    Received { term: Term, offset: u64 },
     /// To its replicas: the primary has left this term, and needs no lease any more.
     Release(Term),
     /// To the other nodes of the shard: the primary may lack writes. `is_chosen`: the receiver should replace it.
@@ -71,6 +74,7 @@ impl Message {
                 sent_ms,
                 is_complete,
             } => format!("grant {term} {sent_ms} {}", flag(is_complete)),
+            Message::Received { term, offset } => format!("received {term} {offset}"),
             Message::Release(term) => format!("release {term}"),
             Message::Resign { shard, is_chosen } => format!("resign {shard} {}", flag(is_chosen)),
             Message::Standing { is_complete } => format!("standing {}", flag(is_complete)),
@@ -119,6 +123,10 @@ impl Message {
                 term: Term::parse(term)?,
                 sent_ms: sent_ms.parse().ok()?,
                 is_complete: parse_flag(is_complete)?,
+            },
+            ["received", term, offset] => Message::Received {
+                term: Term::parse(term)?,
+                offset: offset.parse().ok()?,
             },
             ["release", term] => Message::Release(Term::parse(term)?),
             ["resign", shard, is_chosen] => Message::Resign {
@@ -175,6 +183,7 @@ mod tests {
                 sent_ms,
                 is_complete: true,
             },
+            Message::Received { term, offset: 64 },
             Message::Release(term),
             Message::Resign {
                 shard,

@@ -135,6 +135,12 @@ fn a_shard_with_a_good_copy_serves_however_long_a_synchronisation_takes() {
     );
 }
 
+/// The same variable lets this test run for longer.
+#[test]
+fn replies_wait_only_briefly_for_replicas_without_progress() {
+    check_outages(outages::blocked::run, &["blocked replica"]);
+}
+
 /// With this seed, a replica suspects the other one, whose firewall lets no ping in. It is then elected.
 #[test]
 fn a_suspected_node_counts_again_if_only_its_own_pings_arrive() {

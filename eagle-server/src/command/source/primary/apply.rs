@@ -223,6 +223,9 @@ impl<'t> Applier<'t> {
             let head = node.keyspace.ring_head() + self.group.len() as u64;
             let read = head + wire.bytes().len() as u64;
             self.link.read_offset.store(read, Relaxed);
+            if is_awaited {
+                self.thread.lossless.note_received(read);
+            }
             self.session
                 .info
                 .query_bytes

@@ -432,6 +432,15 @@ impl ClusterState {
         }
     }
 
+    pub(super) fn on_received(&mut self, sender: NodeId, term: Term, offset: u64) {
+        if let Phase::Holding(holder) = &mut self.lossless.primary.phase
+            && holder.latest.term == term
+            && let Some(replica) = holder.replicas.get_mut(&sender)
+        {
+            replica.lateness.received = offset;
+        }
+    }
+
     pub(super) fn verdict(&self) -> Verdict {
         let holder = self.holder().filter(|holder| holder.committed.is_some());
         let stalled_ms = self.lossless.primary.stalled_ticks * TICK_MS;

@@ -4,8 +4,8 @@
 //! writers wait for that.
 //!
 //! - A replica is not to blame for the time in which the primary itself is cut off.
-//! - The last synchronous replica stays while it answers and makes progress. If it is silent, it stays while another replica answers that may
-//!   soon take its place. Both end after a node timeout.
+//! - The last synchronous replica stays while it answers and makes progress. One without progress for `cluster-lossless-timeout` counts like
+//!   a silent one: it stays only while another replica may soon take its place, and for at most a node timeout.
 
 use super::TICK_MS;
 use super::holder::{Holder, PATIENCE_MS, Replica};
@@ -46,8 +46,10 @@ pub(super) struct Lateness {
     idle_ticks: u64,
     /// For how many more ticks its last answer counts.
     answer_ticks: u64,
-    /// The offsets that it has acknowledged, and that it was sent of its target.
-    reached: [u64; 2],
+    /// The offset up to which it has last reported to have read the stream.
+    pub received: u64,
+    /// The offset that it has acknowledged, and how much of its target it has read, and was sent.
+    reached: [u64; 3],
 }
 
 impl Lateness {
@@ -117,11 +119,13 @@ impl ClusterState {
         let sent = self.lossless.progress.sent.iter().find(|(to, _)| to == id);
         let reached = [
             self.acknowledged(id).unwrap_or(0),
+            replica.target.min(replica.lateness.received),
             sent.map_or(0, |(_, sent)| replica.target.min(*sent)),
         ];
         let lateness = &mut replica.lateness;
-        let has_advanced = reached[0] > lateness.reached[0] || reached[1] > lateness.reached[1];
-        lateness.reached = [0, 1].map(|kind| reached[kind].max(lateness.reached[kind]));
+        let before = lateness.reached;
+        lateness.reached = std::array::from_fn(|kind| reached[kind].max(before[kind]));
+        let has_advanced = lateness.reached != before;
         if is_excused {
             (lateness.blamed_ticks, lateness.idle_ticks) = (0, 0);
             return;
@@ -151,6 +155,11 @@ impl ClusterState {
                 && node.is_none_or(|node| node.is_failed() || node.refuses_connections())
     }
 
+    /// Whether the replica answers, and keeps up or has made progress within `cluster-lossless-timeout`.
+    fn makes_progress(&self, lateness: &Lateness) -> bool {
+        lateness.answers() && lateness.idle_ticks * TICK_MS < self.lossless.settings.timeout_ms
+    }
+
     /// Whether writers should wait for this late member, if there is no other.
     fn is_worth_waiting_for(&self, holder: &Holder, id: &NodeId) -> bool {
         let Some(Replica {
@@ -161,19 +170,15 @@ impl ClusterState {
         else {
             return false;
         };
-        let has_prospect = match lateness.answers() {
-            true => {
-                *is_complete
-                    && self
-                        .lookup(id)
-                        .is_some_and(|key| !self.node(key).cannot_write())
-            }
-            false => holder
-                .replicas
-                .values()
-                .any(|other| other.lateness.answers()),
+        let can_write = (self.lookup(id)).is_some_and(|key| !self.node(key).cannot_write());
+        let is_unfit = lateness.answers() && !(*is_complete && can_write);
+        let may_replace_it = |(other, Replica { lateness, .. }): (&NodeId, &Replica)| {
+            other != id
+                && (self.makes_progress(lateness)
+                    || lateness.answers() && self.is_synchronising(other))
         };
-        has_prospect
+        (self.makes_progress(lateness) || holder.replicas.iter().any(may_replace_it))
+            && !is_unfit
             && !self.is_gone(id)
             && lateness.idle_ticks * TICK_MS < self.config.node_timeout_ms
     }
@@ -222,10 +227,10 @@ impl ClusterState {
             {
                 continue;
             }
-            let reason = match lateness.answers() {
+            let reason = match self.makes_progress(lateness) {
                 true => "It is slow, and stays while it makes progress",
                 false => {
-                    "It is silent, and stays for up to a node timeout while another replica catches up"
+                    "It makes no progress, and stays for up to a node timeout while another replica catches up"
                 }
             };
             let text = format!(

@@ -79,6 +79,10 @@ impl ClusterState {
                 is_complete,
             },
         );
+        let offset = self.lossless.progress.received;
+        if self.lossless.progress.linked_in == Some(term) && offset > self.replication.offset {
+            self.reply(sender, &Message::Received { term, offset });
+        }
     }
 
     /// A replica that has lost data is complete again when it has all that its primary had afterwards (rule 7).

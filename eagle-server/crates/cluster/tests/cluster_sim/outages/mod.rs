@@ -11,6 +11,7 @@
 //! 5. A node saves a copy only if it has a write that the shard lacks. With lossless failover, it saves none unless an acknowledged write
 //!    is lost, or the shard has resumed after a loss while the node was away.
 
+pub mod blocked;
 pub mod short;
 pub mod slow_copies;
 mod store;

@@ -33,7 +33,7 @@ pub fn run(seed: u64, counts: &mut Counts) -> Result<(), String> {
 }
 
 impl Run {
-    fn primary(&self) -> Option<HostIndex> {
+    pub(super) fn primary(&self) -> Option<HostIndex> {
         (0..self.stores.len()).find(|host| self.owns_slot(*host))
     }
 
@@ -79,7 +79,7 @@ impl Run {
     }
 
     /// Checks law 2.
-    fn await_writes(&mut self) {
+    pub(super) fn await_writes(&mut self) {
         let acknowledged = |run: &Run| run.counts.get("acknowledged write").map_or(0, |it| *it);
         let (end_ms, before) = (self.world.now_ms + 3 * LONG_MS, acknowledged(self));
         while self.fault.is_none() && (acknowledged(self) < before + 50 || !self.is_at_rest()) {

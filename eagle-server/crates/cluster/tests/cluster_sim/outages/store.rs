@@ -24,6 +24,18 @@ pub(super) enum Files {
     Snapshots,
 }
 
+/// The length of each write in the replication stream. A slow link carries one byte in a millisecond.
+const WRITE_BYTES: u64 = 10_000;
+
+/// Why a replica makes no progress, although it answers on the bus.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Blockage {
+    /// It keeps its link and applies nothing, as during a long script or with a hung disk.
+    Busy,
+    /// The primary refuses its link.
+    WrongPassword,
+}
+
 pub(super) struct Write {
     before: Option<usize>,
     is_acknowledged: bool,
@@ -63,6 +75,7 @@ pub(super) struct Store {
     pub is_paused: bool,
     /// Until this time, a large value is on its way to this replica.
     pub receives_until_ms: u64,
+    pub blockage: Option<Blockage>,
     link: Option<Link>,
     linked_ms: Option<u64>,
     /// The writes whose replies are held back until the replicas have acknowledged them. Each entry has the write, its ticket, and the
@@ -98,6 +111,11 @@ impl Run {
         self.history(&self.stores[host].data)
             .find(|other| *other <= write)
             == Some(write)
+    }
+
+    /// The oldest write whose reply `host` holds back.
+    pub(super) fn oldest_held(&self, host: HostIndex) -> Option<usize> {
+        self.stores[host].replies.first().map(|(write, ..)| *write)
     }
 
     pub(super) fn has_all_acknowledged(&self, host: HostIndex) -> bool {
@@ -324,7 +342,7 @@ impl Run {
         }
         let store = &mut self.stores[host];
         let (position, write) = (&mut store.data.position, self.writes.len());
-        position.terms.last_mut().expect("a primary has a term").1 += 1;
+        position.terms.last_mut().expect("a primary has a term").1 += WRITE_BYTES;
         if is_ping {
             return;
         }
@@ -377,6 +395,7 @@ impl Run {
                     .is_some_and(|(life, _)| life == self.world.hosts[*primary].life)
                 && self.world.hosts[*primary].is_running()
                 && self.world.hear_each_other(host, *primary)
+                && self.stores[host].blockage != Some(Blockage::WrongPassword)
         };
         let primary = primary.filter(is_there);
         let Some(mut link) = self.stores[host].link.take() else {
@@ -407,9 +426,15 @@ impl Run {
         gate.acknowledge(link.number, self.stores[host].data.position.end());
         self.gate(host).set_linked(link.term);
         if self.world.rng.random_bool(0.7)
-            && self.world.now_ms >= self.stores[host].receives_until_ms
+            && now_ms >= self.stores[host].receives_until_ms
+            && self.stores[host].blockage.is_none()
         {
             self.stores[host].data = self.stores[from].data.clone();
+        }
+        let store = &self.stores[host];
+        if let Some(left_ms @ 1..) = store.receives_until_ms.checked_sub(now_ms) {
+            let value_end = store.data.position.end() + WRITE_BYTES;
+            self.gate(host).note_received(value_end - left_ms);
         }
         (self.stores[host].link, self.stores[host].linked_ms) =
             (Some(link), Some(self.world.now_ms));
