@@ -1,4 +1,4 @@
-//! Every connection that a node opens comes from its `bind-source-addr`.
+//! Every connection that a node opens comes from its `bind-source-addr`. Without that, the bus connects from an address at which it listens.
 
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::{Client, Launch, Reply, Server, moves, wait_until};
@@ -126,4 +126,26 @@ fn the_source_can_change_and_one_that_is_not_local_is_ignored() {
         assert!(line.unwrap().contains(&format!(" addr={seen}:")), "{list}");
     }
     assert!(source.log().contains("without bind-source-addr 192.0.2.1"));
+}
+
+#[test]
+fn a_node_is_known_by_the_address_at_which_it_listens() {
+    let hosts = ["127.0.1.9", "127.0.1.10"];
+    let launch = Launch::eagledb()
+        .cluster_node(60_000)
+        .option("protected-mode", "no");
+    let servers = hosts.map(|host| launch.clone().option("bind", host).start());
+    let ports = servers.each_ref().map(Server::port);
+    let mut clients = [0, 1].map(|node| Client::connect_to(hosts[node], ports[node]).unwrap());
+    clients[0]
+        .call(&["CLUSTER", "MEET", hosts[1], &ports[1].to_string()])
+        .assert_ok();
+    let addresses = [0, 1].map(|node| format!(" {}:{}@", hosts[node], ports[node]));
+    wait_until("both nodes to know both addresses", LONG, || {
+        clients.iter_mut().all(|client| {
+            let view = client.call(&["CLUSTER", "NODES"]).text();
+            assert!(!view.contains("127.0.0.1:"), "{view}");
+            addresses.iter().all(|it| view.contains(it)) && !view.contains("handshake")
+        })
+    });
 }

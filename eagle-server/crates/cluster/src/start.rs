@@ -63,7 +63,9 @@ pub fn start(config: &Config, keyspace: &Arc<Keyspace>) -> Result<Running, Strin
         .map_err(|error| format!("Can't start a thread: {error}"))?;
     let cluster = Cluster::new(state, store.with_spare(), cleaner, Handle::current());
     source.store(Some(cluster.clone()));
-    cluster.links().listen_at(port);
+    let addresses = listeners.iter().filter_map(|it| it.local_addr().ok());
+    let addresses = addresses.map(|address| address.ip()).collect();
+    cluster.links().listen_at(addresses, port);
     cluster
         .link_bytes_max
         .store(config.cluster.cluster_link_sendbuf_limit, Ordering::Relaxed);

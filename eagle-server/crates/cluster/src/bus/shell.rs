@@ -6,10 +6,11 @@ use super::complaints::Complaints;
 use super::gate::End;
 use super::secret::{Admission, Guard};
 use super::send_queue::SendQueue;
+use super::source::source_for;
 use crate::outbound::{ConnectError, Dial};
 use crate::service::Cluster;
 use crate::sharing::{Sharing, wire};
-use crate::state::LinkId;
+use crate::state::{ClusterState, LinkId};
 use bytes::Bytes;
 use eagle_base::process::descriptors::{self, Use};
 use eagle_base::ticks::Ticks;
@@ -18,7 +19,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -43,6 +44,8 @@ pub(crate) struct Links {
     queues: Mutex<BTreeMap<LinkId, Queue>>,
     /// The bus port. It stays when the client port changes.
     port: AtomicU16,
+    /// The addresses at which the bus listens.
+    addresses: OnceLock<Vec<IpAddr>>,
     tls: OnceLock<Arc<LiveTls>>,
     complaints: Complaints,
     pub admission: Admission,
@@ -63,7 +66,8 @@ pub(crate) struct Frames {
 }
 
 impl Links {
-    pub fn listen_at(&self, port: u16) {
+    pub fn listen_at(&self, addresses: Vec<IpAddr>, port: u16) {
+        let _ = self.addresses.set(addresses);
         self.port.store(port, Ordering::Relaxed);
     }
 
@@ -227,7 +231,7 @@ pub(crate) async fn connect(
     mut frames: Frames,
 ) {
     let stream = tokio::select! {
-        stream = open(cluster.links(), &ip, cport) => stream,
+        stream = open(&cluster, &ip, cport) => stream,
         _ = &mut frames.closed => None,
     };
     let Some(stream) = stream else {
@@ -241,11 +245,16 @@ pub(crate) async fn connect(
 }
 
 /// Connects, and makes the handshake if `tls-cluster` is set.
-async fn open(links: &Links, ip: &str, cport: u16) -> Option<Stream> {
+async fn open(cluster: &Cluster, ip: &str, cport: u16) -> Option<Stream> {
+    let links = cluster.links();
     // The bus resolves no names.
-    ip.parse::<IpAddr>().ok()?;
+    let peer = SocketAddr::new(ip.parse().ok()?, cport);
     let connector = links.tls().and_then(|tls| tls.cluster_connector());
-    let dial = Dial::new(ip, cport, connector.as_ref(), CONNECT_TIMEOUT);
+    let mut dial = Dial::new(ip, cport, connector.as_ref(), CONNECT_TIMEOUT);
+    dial.source = dial.source.or_else(|| {
+        let source = source_for(peer, links.addresses.get()?)?;
+        (!cluster.look(ClusterState::announces_ip)).then_some(source)
+    });
     let complain = |error| match error {
         ConnectError::Tls(error) => links.complaints.warn(format!(
             "Unable to connect to cluster node {ip}:{cport} with TLS: {error}"

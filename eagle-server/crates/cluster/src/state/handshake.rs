@@ -101,6 +101,11 @@ impl ClusterState {
         }
     }
 
+    /// Whether `cluster-announce-ip` is set, so that other nodes ignore the address from which this node connects.
+    pub(crate) fn announces_ip(&self) -> bool {
+        self.config.announce_ip.is_some()
+    }
+
     /// Learns this node's own address from the socket on which the MEET arrived.
     pub(super) fn learn_own_ip(&mut self, link: LinkId) {
         let Some(local_ip) = self.links.get(&link).map(|entry| entry.local_ip) else {
