@@ -2,7 +2,6 @@
 //!
 //! - It advances their clock, whose unit is the *tick*.
 //! - It resizes their table of recently evicted keys (*ghosts*).
-//! - It decides which client buffers count towards `maxmemory`.
 
 use super::ticks::{Figures, Ticker};
 use eagle_core::pmem::try_undamaged;
@@ -55,26 +54,6 @@ pub(crate) fn measure_apart(
 /// Returns the bytes to allocate for the table in which a full cache remembers its evicted keys (*ghosts*).
 pub(super) fn ghost_bytes(keys: u64, maxmemory: u64) -> u64 {
     (GHOST_BYTES_PER_KEY * keys).min(maxmemory / GHOST_SHARE)
-}
-
-/// Returns how many bytes of client buffers do not count towards `maxmemory` under a density policy. Without this allowance, slow readers
-/// of large replies would make a small cache evict all its keys.
-///
-/// Two parts of the client buffers do count, and so cause eviction: the bytes up to a sixteenth of `maxmemory`, and, under `preset cache`,
-/// the bytes that exceed the container's spare memory.
-pub(crate) fn uncounted_client_bytes(
-    keyspace: &Keyspace,
-    client_bytes: u64,
-    maxmemory: u64,
-) -> u64 {
-    const COUNTED_SHARE: u64 = 16;
-    const SPARE_SHARE: u64 = 4;
-    const SPARE_BYTES: u64 = 64 << 20;
-    if !keyspace.density().is_on() {
-        return 0;
-    }
-    let spare = maxmemory / SPARE_SHARE + SPARE_BYTES;
-    spare.min(client_bytes.saturating_sub(maxmemory / COUNTED_SHARE))
 }
 
 /// Returns the total number of keys in all databases.

@@ -216,6 +216,16 @@ pub(super) fn follow_config(node: &Arc<Node>) {
             }
             Ok(())
         });
+    if crate::command::sharing::texts::is_configured("maxmemory-clients") {
+        node.clients.registry.note_limit_given();
+    }
+    let limited = Arc::downgrade(node);
+    node.config.on_apply(&["maxmemory-clients"], move |_| {
+        if let Some(node) = limited.upgrade() {
+            node.clients.registry.note_limit_given();
+        }
+        Ok(())
+    });
     switch_observers(node, &node.config.snapshot());
     let observed = Arc::downgrade(node);
     node.config.on_apply(

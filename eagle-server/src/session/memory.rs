@@ -6,14 +6,12 @@
 //! that may not be closed exceed the limit by themselves, ordinary connections stay: otherwise nobody could connect to end that.
 
 use super::hangup::hung_up;
-use super::{ClientInfo, ClientKind, Registry};
+use super::{ClientInfo, ClientKind, OUTPUT_BYTES_FREE, Registry};
 use eagle_base::config::OutputLimits;
 use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::sync::Arc;
-use std::sync::atomic::{
-    AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering, Ordering::SeqCst,
-};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering, Ordering::SeqCst};
 
 const RELAXED: Ordering = Ordering::Relaxed;
 
@@ -29,9 +27,18 @@ const ORDINARY_BYTES: u64 = 64 << 10;
 /// What one client adds to the sum.
 #[derive(Default)]
 pub(super) struct Share {
-    bytes: AtomicUsize,
+    /// Negative while the client is [in doubt](super::unread). One word holds both facts, so that they change together.
+    bytes: AtomicI64,
+    /// Until this time of the steady clock, the client counts as one that reads its replies.
+    pub(super) reads_until_ms: AtomicU64,
     /// The client has left; count nothing for it any more.
     has_left: AtomicBool,
+}
+
+impl Share {
+    fn bytes(&self) -> u64 {
+        self.bytes.load(RELAXED).unsigned_abs()
+    }
 }
 
 /// The memory of all clients.
@@ -39,6 +46,10 @@ pub(super) struct Share {
 pub struct ClientMemory {
     /// Signed: it may be negative for a moment, when one thread subtracts before another has added.
     bytes: AtomicI64,
+    /// The same without the clients that are in doubt.
+    bytes_without_doubt: AtomicI64,
+    /// The configuration has a line for `maxmemory-clients`, or CONFIG SET has set it.
+    pub(super) is_limit_given: AtomicBool,
     /// Clients closed because all clients together used too much memory (INFO `evicted_clients`).
     pub evicted: AtomicU64,
     /// Bytes of read buffers that idle clients have been told to release, ever.
@@ -51,6 +62,23 @@ impl ClientMemory {
     fn bytes(&self) -> u64 {
         self.bytes.load(RELAXED).max(0) as u64
     }
+
+    pub(super) fn bytes_without_doubt(&self) -> u64 {
+        self.bytes_without_doubt.load(RELAXED).max(0) as u64
+    }
+
+    /// Gives a client's share a new value, and corrects the sums.
+    #[inline]
+    fn replace(&self, share: &Share, now: i64) {
+        // `SeqCst`, as for `has_left`: of a thread that counts the client and one that forgets it, one must see the other's store, or the
+        // bytes would stay in the sums.
+        let before = share.bytes.swap(now, SeqCst);
+        // All threads share the sums, so write them only if needed.
+        if now != before {
+            self.bytes.fetch_add(now.abs() - before.abs(), RELAXED);
+            (self.bytes_without_doubt).fetch_add(now.max(0) - before.max(0), RELAXED);
+        }
+    }
 }
 
 impl ClientInfo {
@@ -60,12 +88,17 @@ impl ClientInfo {
         self.memory_bytes_without_output() + self.counted_bytes()
     }
 
-    /// The bytes that count towards the limits. Messages count only once the socket has refused output. Otherwise the invalidations for
+    /// The value of the client's [`Share`]. Messages count only once the socket has refused output. Otherwise the invalidations for
     /// evicted keys would cause more evictions while they wait for the client's thread.
-    fn limited_bytes(&self) -> usize {
-        match self.output_bytes.load(RELAXED) {
-            0 => self.memory_bytes_without_output(),
-            _ => self.memory_bytes(),
+    fn present_share(&self) -> i64 {
+        let others = self.memory_bytes_without_output() as i64;
+        let unsent = match self.output_bytes.load(RELAXED) {
+            0 => return others,
+            bytes => (bytes + self.outbox.bytes()).saturating_sub(OUTPUT_BYTES_FREE) as i64,
+        };
+        match unsent > 0 && self.is_in_doubt() {
+            true => -(others + unsent),
+            false => others + unsent,
         }
     }
 
@@ -132,15 +165,9 @@ impl Registry {
         // The replication stream is shared by all replicas, so it is not counted for any.
         let now = match client.kind() {
             ClientKind::Replica => 0,
-            _ => client.limited_bytes(),
+            _ => client.present_share(),
         };
-        // `SeqCst`, as in `forget_memory`: one of the two must see the other's store, or the bytes would stay in the
-        // sum.
-        let before = client.share.bytes.swap(now, SeqCst);
-        // All threads share the sum, so write it only if needed.
-        if now != before {
-            memory.bytes.fetch_add(now as i64 - before as i64, RELAXED);
-        }
+        memory.replace(&client.share, now);
         if client.share.has_left.load(SeqCst) {
             self.forget_memory(client);
         }
@@ -150,14 +177,13 @@ impl Registry {
     /// Subtracts a client that leaves.
     pub fn forget_memory(&self, client: &ClientInfo) {
         client.share.has_left.store(true, SeqCst);
-        let bytes = client.share.bytes.swap(0, SeqCst) as i64;
-        self.memory.bytes.fetch_sub(bytes, RELAXED);
+        self.memory.replace(&client.share, 0);
     }
 
     fn evict_clients(&self, bytes_max: u64) {
         let _alone = self.memory.evicting.lock();
         let mut clients = self.all();
-        clients.sort_by_cached_key(|client| Reverse(client.share.bytes.load(RELAXED)));
+        clients.sort_by_cached_key(|client| Reverse(client.share.bytes()));
         // Clients that have disconnected free their memory soon, so do not close others for it.
         let largest = &clients[..clients.len().min(LOOKED_AT_MAX)];
         for client in hung_up(largest) {
@@ -166,7 +192,7 @@ impl Registry {
         // Do not use the shared sum: it may still include a client that another thread is removing.
         let share = |client: &ClientInfo| match client.share.has_left.load(SeqCst) {
             true => 0,
-            false => client.share.bytes.load(RELAXED) as u64,
+            false => client.share.bytes(),
         };
         let is_protected = |client: &ClientInfo| {
             client.no_evict.load(RELAXED)

@@ -23,6 +23,7 @@ mod registry;
 mod rights;
 mod subscriptions;
 mod turns;
+mod unread;
 mod watch;
 mod watch_elsewhere;
 

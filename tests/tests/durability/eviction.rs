@@ -5,6 +5,7 @@ mod clocks;
 mod density;
 mod gaps;
 mod overhead;
+mod unread;
 
 use std::ops::Range;
 use std::time::Duration;

@@ -15,9 +15,7 @@ use crate::command::notify::deliver::publish_event;
 use crate::command::notify::end;
 use crate::command::request::blocking::post_ready;
 use crate::memory::credit::Evictable;
-use crate::memory::density::{
-    SAMPLES_FACTOR, key_count, measure_apart, rough_bytes, uncounted_client_bytes,
-};
+use crate::memory::density::{SAMPLES_FACTOR, key_count, measure_apart, rough_bytes};
 use crate::memory::eviction::{Candidate, Candidates, time_max};
 use crate::node::{Node, Thread};
 use crate::tracking::TurnChanges;
@@ -103,9 +101,9 @@ impl Evictor<'_> {
             return Room::Enough;
         }
         // Client memory is measured only once: clients are sent invalidations for evicted keys, so it grows with each.
-        let client_bytes = self.node.clients.registry.counted_memory();
-        let uncounted = uncounted_client_bytes(&self.node.keyspace, client_bytes, memory.maxmemory);
-        let bytes_max = memory.maxmemory.saturating_sub(client_bytes - uncounted);
+        let has_density = self.node.keyspace.density().is_on();
+        let client_bytes = (self.node.clients.registry).displacing_bytes(config, has_density);
+        let bytes_max = memory.maxmemory.saturating_sub(client_bytes);
         // Nothing is evicted while clients are paused: they rely on the data not changing.
         // Nor while a file is loaded: a large key may have only some of its pieces.
         if self.fits(bytes_max)

@@ -67,6 +67,7 @@ impl Idle {
             session: self.session,
             out: self.out,
             replies,
+            stall: None,
             held_for: self.held_for,
             tls: self.tls,
             credit: self.credit,

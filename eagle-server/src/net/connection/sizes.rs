@@ -116,10 +116,13 @@ impl Connection {
                 && node.clients.registry.counted_memory() + self.out.len() as u64
                     > memory.maxmemory / MUCH_SHARE
         });
-        // With one of Redis's own eviction policies, do not limit replies until the first key has been evicted. Redis does not limit them
-        // either.
+        // With one of Redis's own eviction policies and `maxmemory-clients 0`, do not limit replies until the first key has been evicted.
+        // Redis does not limit them either.
+        let is_guarded = |config: &Config| node.clients.registry.guards_cache(config);
         is_short
-            && (node.keyspace.density().is_on() || node.stats.workers.evicted_keys.value() > 0)
+            && (self.thread.with_config(is_guarded)
+                || node.keyspace.density().is_on()
+                || node.stats.workers.evicted_keys.value() > 0)
             && info.kind() == ClientKind::Normal
             && self.input.len() < unsent.min(self.query_bytes_max())
     }

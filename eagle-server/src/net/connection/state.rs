@@ -16,6 +16,8 @@ use crate::command::blocking::Blocked;
 use crate::net::accept::admitted::Admitted;
 use crate::net::connection::replies::Replies;
 use crate::net::connection::requests::Requests;
+use crate::net::connection::stall::Stall;
+use crate::net::connection::stream::ClientStream;
 use crate::node::Thread;
 use crate::repl::Feed;
 use crate::session::{Alert, ClientInfo};
@@ -27,7 +29,7 @@ use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
 /// A connection on the thread that serves it. A parked connection is an [`Idle`](crate::net::connection::idle::Idle) between its turns.
 /// Large parts are boxed, so that the conversion is cheap.
@@ -44,6 +46,8 @@ pub(in crate::net) struct Connection {
     pub(in crate::net) session: Box<Admitted>,
     pub(in crate::net) out: Writer,
     pub(in crate::net) replies: Replies,
+    /// Set once the socket has refused replies.
+    pub(super) stall: Option<Box<Stall>>,
     /// While the connection is parked: `out` is held until the disk has the replication stream up to this position. 0
     /// if it is not held. With a ticket of lossless failover, it is one more than the position.
     pub(in crate::net) held_for: u64,
@@ -126,7 +130,7 @@ pub(in crate::net) enum Progress {
 impl Connection {
     /// Waits for the next event: `other` completes, the client gets an alert, replies are written or, if there is an
     /// `input` buffer, bytes are read into it.
-    pub(in crate::net) async fn wait<S: AsyncRead + AsyncWrite + Unpin, T>(
+    pub(in crate::net) async fn wait<S: ClientStream, T>(
         &mut self,
         stream: &mut S,
         mut input: Option<&mut BytesMut>,
@@ -140,7 +144,7 @@ impl Connection {
             if let Poll::Ready(output) = other.as_mut().poll(cx) {
                 return Poll::Ready(Event::Other(output));
             }
-            if let Poll::Ready(sent) = self.replies.poll_send(stream, cx) {
+            if let Poll::Ready(sent) = self.poll_send(stream, cx) {
                 return Poll::Ready(sent.map_or(Event::Ended, Event::Sent));
             }
             match &mut input {
@@ -179,20 +183,21 @@ impl Connection {
     }
 
     /// Sends the remaining replies, then closes.
-    pub(in crate::net) async fn finish<W: AsyncWrite + Unpin>(&mut self, writer: &mut W) {
+    pub(in crate::net) async fn finish<S: ClientStream>(&mut self, stream: &mut S) {
         let info = self.session.info.clone();
         let killed = poll_fn(|cx| match info.poll_alert(cx) {
             Poll::Ready(Alert::Killed) => Poll::Ready(()),
             _ => Poll::Pending,
         });
-        let replies = &mut self.replies;
         let flush = async {
-            while !replies.is_empty() {
-                if poll_fn(|cx| replies.poll_send(writer, cx)).await.is_err() {
+            while !self.replies.is_empty() {
+                let Ok(count) = poll_fn(|cx| self.poll_send(stream, cx)).await else {
                     return;
-                }
+                };
+                self.count_sent(count);
+                self.note_sizes();
             }
-            let _ = writer.shutdown().await;
+            let _ = stream.shutdown().await;
         };
         tokio::select! {
             () = flush => {}

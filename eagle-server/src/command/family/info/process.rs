@@ -2,7 +2,6 @@
 
 use crate::command::notify::clock::lru_clock;
 use crate::command::request::context::Context;
-use crate::memory::density::uncounted_client_bytes;
 use crate::session::Census;
 use eagle_base::clock::steady_ms;
 use eagle_base::config::Choice;
@@ -263,11 +262,9 @@ pub(super) fn memory(report: &mut Report, cx: &Context<'_>) {
     let kept = (ring.head - ring.floor.min(ring.head)).min(ring.kept_bytes);
     let replicas = cx.node.replication.replicas.all();
     let held: u64 = replicas.iter().map(|replica| replica.held_bytes()).sum();
-    let (counted, maxmemory) = (
-        cx.node.clients.registry.counted_memory(),
-        cx.config.memory.maxmemory,
-    );
-    let for_clients = uncounted_client_bytes(&cx.node.keyspace, counted, maxmemory);
+    let registry = &cx.node.clients.registry;
+    let displacing = registry.displacing_bytes(&cx.config, cx.node.keyspace.density().is_on());
+    let for_clients = registry.counted_memory().saturating_sub(displacing);
     report.integers(&[
         (
             "mem_not_counted_for_evict",

@@ -32,6 +32,11 @@ pub(crate) fn note_configuration(texts: Texts) {
     known().configuration = texts;
 }
 
+/// Whether the configuration has a line for this directive.
+pub(crate) fn is_configured(directive: &str) -> bool {
+    known().configuration.names(directive)
+}
+
 /// Call this when the users of the configuration have been created.
 pub(crate) fn note_declared(acl: &Acl, requirepass: &[u8]) {
     let known = &mut *known();
