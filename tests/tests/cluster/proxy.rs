@@ -1,5 +1,7 @@
 //! `cluster-routing proxy`: any client can send commands for any key to any node.
 
+mod pops;
+
 use std::time::{Duration, Instant};
 
 use eagledb_tests::routed::key_slot;

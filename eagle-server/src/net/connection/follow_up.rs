@@ -1,7 +1,7 @@
 //! What the task of a connection waits for when a request cannot be answered at once.
 
 use crate::command::Hold;
-use crate::command::blocking::Blocked;
+use crate::command::blocking::{Blocked, end_overfull, is_overfull};
 use crate::net::connection::state::{Connection, Event, Progress};
 use crate::net::connection::stream::ClientStream;
 use crate::session::{Alert, Answer, has_hung_up};
@@ -12,10 +12,14 @@ use std::net::Shutdown;
 use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tokio::time::timeout;
 
 /// A client that has closed its sending side is disconnected if it leaves its replies unread for this long. Without the limit, its
 /// remaining requests could run much later.
 const UNREAD_MAX: Duration = Duration::from_secs(1);
+
+/// How long a blocking command may still wait once the read buffer is full. A forwarded one needs a moment to reach its node.
+const OVERFULL_WAIT: Duration = Duration::from_millis(10);
 
 /// What the loop of a connection does after a turn.
 pub(in crate::net) enum Next {
@@ -147,14 +151,25 @@ impl Connection {
     ) -> Next {
         let mut answer = pin!(blocked.answer());
         let answer = loop {
-            match self.wait_on(stream, true, answer.as_mut()).await {
+            let is_full = !self.input.is_empty() && self.input.len() >= self.query_bytes_max();
+            let next = async {
+                match is_full {
+                    true => timeout(OVERFULL_WAIT, answer.as_mut()).await.ok(),
+                    false => Some(answer.as_mut().await),
+                }
+            };
+            match self.wait_on(stream, true, next).await {
                 Event::Alert(Alert::Killed) | Event::Ended => return Next::End,
                 Event::Alert(_) => self.collect_mail(),
                 Event::Sent(count) => self.count_sent(count),
                 Event::Read(count) => self.count_read(count),
-                Event::Other(answer) => break answer,
+                Event::Other(Some(answer)) => break answer,
+                Event::Other(None) => end_overfull(&self.thread.node, self.session.info.id),
             }
         };
+        if is_overfull(&answer) {
+            self.refuse_query();
+        }
         self.note_answer(&answer);
         // The node that has served the client has confirmed the answer.
         self.queue_replies();

@@ -263,7 +263,7 @@ impl Connection {
     }
 
     #[cold]
-    fn refuse_query(&mut self) -> Progress {
+    pub(super) fn refuse_query(&mut self) -> Progress {
         self.thread.stats.query_limit_disconnections.add(1);
         tracing::warn!(
             "Closing client that reached max query buffer length: id={} addr={}",

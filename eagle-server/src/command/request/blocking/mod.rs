@@ -48,12 +48,14 @@
 //! since it blocked, the setting may have changed, or the shard may have stalled and recovered.
 
 mod abroad;
+mod overfull;
 mod parked;
 mod partial;
 mod role;
 mod timeout;
 
 pub use abroad::Abroad;
+pub use overfull::{end_overfull, is_overfull};
 pub(crate) use parked::{ParkedWait, Timeouts};
 pub(in crate::command) use partial::Partial;
 pub(in crate::command) use role::reads_from_replicas;
