@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use eagledb_tests::admin::{self, Running};
-use eagledb_tests::replicas::{LONG, digest, fill};
+use eagledb_tests::replicas::{LONG, digest, fill, follow, wait_online};
 use eagledb_tests::{Certificates, Client, Launch, Peer, Server, preset, wait_until};
 
 const QUESTION: &str = "Have all writers stopped?";
@@ -172,6 +172,65 @@ fn what_cannot_be_followed_ends_the_move_with_its_cause() {
             .failure()
             .contains("refuses DUMP")
     );
+}
+
+#[test]
+fn a_replica_that_is_promoted_meanwhile_fails_the_move() {
+    let (old, new) = servers("");
+    let [promoted, other] = [(); 2].map(|()| Launch::redis().start());
+    follow(&promoted, &old);
+    wait_online(&old);
+    let mut running = begin(&old, &new, "--by-scan");
+    running.wait_said(QUESTION);
+    call(&mut promoted.client(), "REPLICAOF NO ONE");
+    call(&mut promoted.client(), "SET only-here 1");
+    // The number of replicas is the same in the end.
+    follow(&other, &old);
+    running.answer_unless_ended("yes");
+    let said = running.finish().failure();
+    let cause = format!("the replica {} has left", promoted.address());
+    assert!(said.contains(&cause), "{said}");
+
+    let mut running = begin(&old, &new, "--by-scan --replace");
+    running.wait_said(QUESTION);
+    running.answer("yes");
+    assert!(running.finish().success().contains("has all writes"));
+}
+
+#[test]
+fn a_move_leaves_out_no_search_index() {
+    let [old, new] = [(); 2].map(|()| Launch::eagledb().start());
+    let (mut from, mut to) = (old.client(), new.client());
+    call(&mut from, "ACL SETUSER shop on >secret ~* &* +@all");
+    call(&mut from, "FT.CREATE docs SCHEMA n NUMERIC");
+    call(&mut from, "HSET doc n 1");
+    let refusal = |more| begin(&old, &new, more).finish().failure();
+    let said = refusal("--by-scan --check");
+    assert!(said.contains("lacks the search index docs"), "{said}");
+
+    call(&mut to, "FT.CREATE docs SCHEMA n NUMERIC");
+    let said = refusal("--by-scan --replace --yes");
+    assert!(said.contains("--replace would drop"), "{said}");
+
+    let mut running = begin(&old, &new, "--by-scan");
+    running.wait_said(QUESTION);
+    call(&mut from, "FT.CREATE late SCHEMA n NUMERIC");
+    running.answer("yes");
+    let said = running.finish().failure();
+    assert!(said.contains("lacks the search index late"), "{said}");
+
+    call(&mut to, "FLUSHALL");
+    call(&mut to, "FT.CREATE docs SCHEMA n NUMERIC");
+    call(&mut to, "FT.CREATE late SCHEMA n NUMERIC");
+    let mut running = begin(&old, &new, "--by-scan");
+    running.wait_said(QUESTION);
+    running.answer("yes");
+    assert!(running.finish().success().contains("has all writes"));
+    assert_eq!(to.call(&["FT.SEARCH", "docs", "*"]).items()[0].int(), 1);
+
+    let more = "--by-scan --replace --without-indexes --check";
+    let said = begin(&old, &new, more).finish().success();
+    assert!(said.contains("It can be moved"), "{said}");
 }
 
 #[test]

@@ -51,8 +51,9 @@ pub struct Move {
     /// Hand over a cluster, or a server under Sentinel, although the users or settings of the new side would reject clients.
     #[arg(long)]
     pub(super) allow_rejections: bool,
-    /// Move the keys even if EagleDB cannot read the definitions of the old server's search indexes. All of them are then left out.
-    #[arg(long, conflicts_with = "by_scan")]
+    /// Move the keys even if EagleDB cannot read the definitions of the old server's search indexes. All of them are then left out. With
+    /// --by-scan, move the keys even if the new server lacks those indexes.
+    #[arg(long)]
     pub(super) without_indexes: bool,
     /// DELETE the existing keys of the new server.
     #[arg(long)]

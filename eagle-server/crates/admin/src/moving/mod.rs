@@ -33,7 +33,7 @@ pub fn run(options: &Move) -> Result<(), Failure> {
     let mut old = Peer::new(&options.from, &options.access);
     let new = |to| Peer::new(to, to_access.as_ref().unwrap_or(&options.access));
     let is_cluster = old.info()?.is_cluster();
-    if options.without_indexes {
+    if options.without_indexes && !options.by_scan {
         do_without_indexes(options, &mut old, options.to.iter().map(new))?;
     }
     if let [to] = &options.to[..]

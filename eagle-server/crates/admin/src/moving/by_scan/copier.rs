@@ -184,11 +184,16 @@ impl<'s, 'a> Copier<'s, 'a> {
         self.old.iter_mut().for_each(|old| old.peer.close());
         self.new.reconnect();
         self.copy_changed(|_| true)?;
-        for old in &mut self.old {
-            old.warn_of_lost_replicas()?;
-            old.check_complete()?;
-        }
-        self.check_sides()
+        self.old
+            .iter_mut()
+            .try_for_each(OldPrimary::check_complete)?;
+        self.check_sides()?;
+        self.check_replicas()
+    }
+
+    /// Fails if a replica has left an old primary.
+    pub fn check_replicas(&mut self) -> Result<(), Failure> {
+        self.old.iter_mut().try_for_each(OldPrimary::check_replicas)
     }
 }
 

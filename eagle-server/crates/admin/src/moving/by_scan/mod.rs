@@ -15,6 +15,7 @@
 mod changes;
 mod copier;
 mod hot_keys;
+mod indexes;
 mod libraries;
 mod new_primaries;
 mod old_primary;

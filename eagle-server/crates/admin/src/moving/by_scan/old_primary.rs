@@ -108,8 +108,8 @@ impl<'a> OldPrimary<'a> {
         self.changes.check_complete(&mut self.peer)
     }
 
-    pub fn warn_of_lost_replicas(&mut self) -> Result<(), Failure> {
-        self.witness.warn_of_lost_replicas(&mut self.peer)
+    pub fn check_replicas(&mut self) -> Result<(), Failure> {
+        self.witness.check_replicas(&mut self.peer)
     }
 
     /// Copies every key that was changed before this call, except for large keys whose copy is delayed. If a client has written since the

@@ -1,6 +1,7 @@
 //! Runs the steps of `move --by-scan` in order, and prints the messages for the operator.
 
 use super::copier::Copier;
+use super::indexes;
 use super::libraries::Libraries;
 use super::side::Side;
 use super::witness::same_primary;
@@ -123,8 +124,6 @@ fn check(options: &Move, old: &Side<'_>, new: &Side<'_>) -> Result<(Vec<Info>, b
     let mut libraries = Libraries::default();
     for peer in &mut old_peers {
         libraries.add(peer)?;
-        let info = peer.info()?;
-        findings.check_indexes(peer, &info, "by --by-scan")?;
     }
     for peer in &mut new_peers {
         libraries.check_target(peer, options.replace)?;
@@ -134,7 +133,11 @@ fn check(options: &Move, old: &Side<'_>, new: &Side<'_>) -> Result<(Vec<Info>, b
             "the new cluster has several shards, so a command or a script cannot combine keys of any slots.".to_owned(),
         );
     }
-    findings.tell().map(|()| (checked, has_keys))
+    findings.tell()?;
+    if !options.without_indexes {
+        indexes::check(old, new, options.replace)?;
+    }
+    Ok((checked, has_keys))
 }
 
 fn transfer<'a>(
@@ -148,6 +151,7 @@ fn transfer<'a>(
     if !options.no_compare {
         compare(copier, old, new, false)?;
     }
+    copier.check_replicas()?;
     say(
         "Do not use the new server yet: it shows transactions only in part. STOP ALL WRITERS of the old server now.",
     );
@@ -166,6 +170,10 @@ fn transfer<'a>(
         compare(copier, old, new, true)?;
     } else if copier.lacks_events() {
         return fail("some writes may be missing");
+    }
+    // Clients may have created an index during the move.
+    if !options.without_indexes {
+        indexes::check(old, new, false)?;
     }
     copier.confirm()
 }

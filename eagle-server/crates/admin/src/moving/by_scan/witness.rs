@@ -1,8 +1,10 @@
 //! Watches the INFO of the primaries during a move by scan, to detect changes that the reports of changed keys do not show.
 
+use crate::address::Address;
 use crate::moving::checks::{Known, flags_of};
 use crate::outcome::{Failure, counted, fail, warn};
 use crate::peer::{Info, Peer, part};
+use crate::site::replicas_in;
 use std::collections::BTreeMap;
 
 /// The INFO field that counts changes of the data. Its value drops when the server saves a snapshot.
@@ -35,6 +37,10 @@ pub(super) struct Witness {
     earlier_calls: Option<u64>,
     /// Maps the name of each command in the old server's statistics to whether that command may write.
     may_write: BTreeMap<String, bool>,
+    /// All replicas that the server has listed during the move.
+    replicas: Vec<Address>,
+    /// The most replicas that it has counted without listing them.
+    unlisted_max: u64,
 }
 
 impl Witness {
@@ -51,6 +57,8 @@ impl Witness {
             last: Counters::default(),
             earlier_calls: None,
             may_write: BTreeMap::new(),
+            replicas: Vec::new(),
+            unlisted_max: 0,
         };
         witness.last = witness.count(old)?;
         witness.earlier_calls = witness.last.write_calls;
@@ -60,6 +68,12 @@ impl Witness {
     /// Reads the old server's counters. Fails if the server has restarted or has been a replica since the start of the move.
     pub fn count(&mut self, old: &mut Peer<'_>) -> Result<Counters, Failure> {
         let info = same_primary(old, &self.old)?;
+        for replica in replicas_in(&info) {
+            if !self.replicas.contains(&replica) {
+                self.replicas.push(replica);
+            }
+        }
+        self.unlisted_max = self.unlisted_max.max(unlisted_replicas(&info));
         let mut write_calls = None;
         for (field, figures) in old.section("commandstats")?.fields() {
             let Some(name) = field.strip_prefix("cmdstat_") else {
@@ -96,18 +110,26 @@ impl Witness {
         has_changed && (calls.is_none() || calls != earlier_calls)
     }
 
-    /// Warns if the old server has fewer replicas than at the start. If a replica was promoted, it may accept writes that this move does
-    /// not see.
-    pub fn warn_of_lost_replicas(&self, old: &mut Peer<'_>) -> Result<(), Failure> {
-        const REPLICAS: &str = "connected_slaves";
-        if old.info()?.number(REPLICAS) < self.old.number(REPLICAS) {
-            warn(&format!(
-                "a replica has left {} during the move. If it was promoted, its writes are NOT COPIED.",
-                old.address
-            ));
-        }
-        Ok(())
+    /// Fails if the old server lacks a replica that it has had during the move. That replica may have been promoted, and then has writes
+    /// that the move does not see.
+    pub fn check_replicas(&self, old: &mut Peer<'_>) -> Result<(), Failure> {
+        let info = old.info()?;
+        let present = Vec::from_iter(replicas_in(&info));
+        let replica = match self.replicas.iter().find(|it| !present.contains(it)) {
+            Some(address) => format!("the replica {address}"),
+            None if unlisted_replicas(&info) < self.unlisted_max => "a replica".to_owned(),
+            None => return Ok(()),
+        };
+        fail(format!(
+            "{replica} has left {} during the move. If it was promoted, its writes are not copied: move from that server instead",
+            old.address
+        ))
     }
+}
+
+/// The number of replicas whose addresses the server hides, as a managed service may.
+fn unlisted_replicas(info: &Info) -> u64 {
+    (info.number("connected_slaves")).saturating_sub(info.numbered("slave").count() as u64)
 }
 
 /// Returns the current INFO of a new primary. Fails if the server has restarted, changed its role or evicted keys since `first`, which is
