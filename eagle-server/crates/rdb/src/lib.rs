@@ -56,7 +56,9 @@ mod zset;
 pub use error::DecodeError;
 pub use format::{Format, Lack, LeftOut, Versions};
 pub use string::Compression;
-pub use value::{HashForm, PackedHashLimits, Value};
+#[cfg(any(test, feature = "testing"))]
+pub use value::PackedHashLimits;
+pub use value::{HashForm, Value};
 
 /// The version of Redis 7.0, the oldest that is written.
 pub const VERSION: u16 = 10;

@@ -29,7 +29,7 @@
 use std::borrow::Cow;
 use std::collections::HashSet;
 
-use eagle_core::store::{HashField, ProducersImage, StreamImage, StreamRef, StringRead, Text};
+use eagle_core::store::{ProducersImage, StreamImage, StreamRef, StringRead, Text};
 
 use super::array::{self, ARRAY, ArrayImage};
 use super::cursor::Cursor;
@@ -103,6 +103,7 @@ pub struct PackedHashLimits {
     pub element_bytes_max: usize,
 }
 
+#[cfg(any(test, feature = "testing"))]
 impl Default for PackedHashLimits {
     fn default() -> PackedHashLimits {
         PackedHashLimits {
@@ -283,7 +284,7 @@ pub fn write_string_apart(
 #[cfg(any(test, feature = "testing"))]
 pub fn write_timed_hash<'f>(
     out: &mut Vec<u8>,
-    fields: impl ExactSizeIterator<Item = HashField<'f>> + Clone,
+    fields: impl ExactSizeIterator<Item = eagle_core::store::HashField<'f>> + Clone,
     form: HashForm,
     compression: Compression,
 ) {

@@ -13,7 +13,7 @@
 use std::io::{self, Write};
 
 use super::string::{self, Compression};
-use super::{Format, VERSION, crc64, length};
+use super::{Format, crc64, length};
 
 pub(super) const AUX: u8 = 250;
 pub(super) const SELECT_DB: u8 = 254;
@@ -49,7 +49,7 @@ impl<W: Write> RdbWriter<W> {
     /// Begins a file of version 10.
     #[cfg(any(test, feature = "testing"))]
     pub fn begin(out: W, compression: Compression, is_checked: bool) -> io::Result<RdbWriter<W>> {
-        RdbWriter::begin_for(out, Format::whole(VERSION), compression, is_checked)
+        RdbWriter::begin_for(out, Format::whole(super::VERSION), compression, is_checked)
     }
 
     /// Begins a file of the version of `format`.
