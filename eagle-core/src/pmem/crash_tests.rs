@@ -51,14 +51,14 @@ fn read(pool: &Pool) -> (RootModel, Vec<Offset>) {
         ..RootModel::default()
     };
     let mut blocks = Vec::new();
-    for slot in 0..SLOTS {
+    for (slot, value) in state.slots.iter_mut().enumerate() {
         let at = Offset::from_raw(pool.load_u64(slot_at(pool, slot), Ordering::Acquire));
         if !at.is_null() {
             blocks.push(at);
             let len = pool.load_u64(at, Ordering::Relaxed) as usize;
             // If the length was lost, the test must still be able to report that.
             let len = len.min(pool.usable_size(at) - 8);
-            state.slots[slot] = Some(pool.bytes(at.plus(8), len, &guard).to_vec());
+            *value = Some(pool.bytes(at.plus(8), len, &guard).to_vec());
         }
     }
     pool.load_bytes(node_at(pool), &mut state.node);

@@ -149,6 +149,7 @@ fn a_reader_does_not_go_on_in_the_next_ring() {
 #[test]
 fn an_idle_ring_keeps_one_waker_for_each_living_reader() {
     struct Idle;
+    #[expect(clippy::manual_noop_waker, reason = "the test counts the references")]
     impl std::task::Wake for Idle {
         fn wake(self: Arc<Self>) {}
     }

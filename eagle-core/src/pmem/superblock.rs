@@ -140,7 +140,7 @@ impl Superblock {
         let sums = u64::from(self.head_sums.roots) | u64::from(self.head_sums.lanes) << 32;
         let of_seals = [sums, self.damaged_at, self.closing_note];
         let words = self.left.into_iter().chain(file).chain(of_seals);
-        for (place, word) in bytes[104..184].chunks_exact_mut(8).zip(words) {
+        for (place, word) in bytes[104..184].as_chunks_mut::<8>().0.iter_mut().zip(words) {
             place.copy_from_slice(&word.to_le_bytes());
         }
         let sum = crc32c::crc32c(&bytes[..CHECK_AT]);

@@ -710,7 +710,7 @@ fn write_until_killed(path: PathBuf) -> ! {
             scope.spawn(move || {
                 let mut lane = pool.lane();
                 let at = pool.root().plus(writer * 64);
-                for round in pool.load_u64(at, Ordering::Relaxed) + 1.. {
+                for round in pool.load_u64(at, Ordering::Relaxed) + 1..u64::MAX {
                     let old = Offset::from_raw(pool.load_u64(at.plus(8), Ordering::Relaxed));
                     commit(pool, &mut lane, |tx| {
                         let new = tx.alloc(16 + (round % 3000) as usize)?;

@@ -98,10 +98,7 @@ fn other_owner(config: &Config, place: &AofPlace, manifest: &Manifest) -> Option
             .and_then(|rest| rest.strip_suffix(".pool"));
         let snapshot = snapshot.unwrap_or(SNAPSHOT_NAME);
         let is_other = snapshot != config.persistence.dbfilename && pool_beside(snapshot) == name;
-        let [noted, ..] = Some(entry.path())
-            .filter(|_| is_other)
-            .and_then(|pool| Summary::read(&pool).ok()?)?
-            .left;
+        let [noted, ..] = is_other.then(|| Summary::read(&entry.path()).ok()?)??.left;
         // A pool that an operator has only renamed has noted another snapshot.
         (is_place(noted, &dir.join(snapshot)) && are_of(&entry.path(), place, manifest))
             .then(|| snapshot.to_owned())

@@ -477,7 +477,7 @@ fn keep_smaller_ring(keyspace: &Keyspace, guard: &Guard, wanted: u64) {
 
 /// 40 random hex digits.
 pub fn random_hex_id() -> String {
-    hex::encode(&rand::random::<[u8; ID_BYTES / 2]>())
+    hex::encode(rand::random::<[u8; ID_BYTES / 2]>())
 }
 
 #[cfg(test)]

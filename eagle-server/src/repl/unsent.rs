@@ -251,7 +251,7 @@ mod tests {
         let keyspace = keyspace();
         let (mut unsent, mut stream) = (Unsent::default(), Vec::new());
         unsent.open(keyspace.ring_reader(0, true).unwrap());
-        for large in [b'x', b'y'].map(|byte| vec![byte; 300 << 10]) {
+        for large in b"xy".map(|byte| vec![byte; 300 << 10]) {
             append(&keyspace, 1, &mut stream);
             keyspace.append_apart(&large);
             stream.extend(large);

@@ -33,7 +33,9 @@ fn told_of<'a>(reply: &'a Reply, name: &str) -> Option<&'a Reply> {
             .find(|(word, _)| is_it(word))
             .map(|pair| &pair.1),
         Reply::Array(items) => items
-            .chunks_exact(2)
+            .as_chunks::<2>()
+            .0
+            .iter()
             .find(|pair| is_it(&pair[0]))
             .map(|pair| &pair[1]),
         _ => None,

@@ -342,8 +342,8 @@ fn blocked_clients_and_transactions_follow_a_reshard() {
         wait_until("all to wait at the new owner", WAIT, || {
             cluster.nodes[to].client().info("blocked_clients") == "3"
         });
-        for index in 0..3 {
-            let mut client = cluster.nodes[index].client();
+        for node in &cluster.nodes[..3] {
+            let mut client = node.client();
             client.call(&["RPUSH", "{foo}list", "x"]).int();
         }
         for client in &mut blocked {

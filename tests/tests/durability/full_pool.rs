@@ -288,7 +288,10 @@ fn a_server_whose_snapshots_fail_is_emptied_as_the_docs_say() {
         return;
     };
     let launch = Launch::eagledb().option("dir", &disk.dir().display().to_string());
-    let server = launch.option("save", "3600 1").start();
+    let server = launch
+        .option("save", "3600 1")
+        .option("appendonly", "no")
+        .start();
     let mut client = server.client();
     let (keys, _) = fill_tight(&mut client);
     disk.fill();

@@ -100,6 +100,7 @@ fn long_starts_and_ends_get_the_time_they_need() {
         .launch(Kind::EagleDb)
         .option("pool-path", "")
         .option("save", "3600 1000000")
+        .option("appendonly", "no")
         .option("rdb-key-save-delay", KEY_US)
         .option("key-load-delay", KEY_US)
         .start();

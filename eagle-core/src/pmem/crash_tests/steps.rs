@@ -82,7 +82,7 @@ fn script() -> Script {
         let mut steps = step.begin_steps();
         step.set(2, b'w', 16, 0);
         step.churn(&mut steps, 2, 0);
-        for fill in [b'x', b'y'] {
+        for fill in *b"xy" {
             (0..260).for_each(|_| step.count());
             step.set_again(2, fill, 17);
             step.tx.end_step(&mut steps);

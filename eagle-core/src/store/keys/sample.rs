@@ -269,7 +269,7 @@ impl Keyspace {
             // Each slot has its root word, and then its counts.
             let words = Offset::from_raw(root::slot_at(array, group as u16));
             let words = reader.pool.words(words, 2 * GROUP_SLOTS);
-            for (slot, words) in (group..).zip(words.chunks_exact(2)) {
+            for (slot, words) in (group..).zip(words.as_chunks::<2>().0) {
                 let counts = Counts::from_raw(words[1].load(Relaxed));
                 let keys = u64::from(match among {
                     Among::All => counts.keys,

@@ -379,7 +379,7 @@ pub(crate) fn strings_of(reply: &Reply) -> impl Iterator<Item = &[u8]> {
 
 /// The value after `name` in an array of names and values.
 pub(crate) fn field_of<'r>(reply: &'r Reply, name: &str) -> Option<&'r Reply> {
-    let mut pairs = items_of(reply).chunks_exact(2);
+    let mut pairs = items_of(reply).as_chunks::<2>().0.iter();
     pairs
         .find(|pair| text_of(&pair[0]) == name)
         .map(|pair| &pair[1])

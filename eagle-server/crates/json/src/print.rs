@@ -115,8 +115,8 @@ impl<'a> Printer<'a> {
     /// Prints a flat container without white space, which most replies consist of.
     fn compact(&mut self, container: Value<'a>) -> Result<(), Error> {
         let (open, mut after, close) = match container.tag {
-            OBJECT => (b'{', [b':', b','], b'}'),
-            _ => (b'[', [b',', b','], b']'),
+            OBJECT => (b'{', *b":,", b'}'),
+            _ => (b'[', *b",,", b']'),
         };
         self.out.push(open);
         for item in container.items() {

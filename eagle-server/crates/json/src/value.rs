@@ -146,7 +146,9 @@ impl<'a> Value<'a> {
     /// The element count and piece number of each part of a long array.
     pub fn parts(self) -> impl Iterator<Item = (usize, u64)> + use<'a> {
         self.body[1..]
-            .chunks_exact(16)
+            .as_chunks::<16>()
+            .0
+            .iter()
             .map(|part| (word(part, 0) as usize, word(part, 1)))
     }
 

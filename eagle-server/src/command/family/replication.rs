@@ -347,7 +347,7 @@ fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         return Err(errors::SYNTAX);
     }
     let had_capabilities = cx.session.offer.takes_new_ids;
-    for (at, pair) in words.chunks_exact(2).enumerate() {
+    for (at, pair) in words.as_chunks::<2>().0.iter().enumerate() {
         let (option, value) = (pair[0], pair[1]);
         let offer = &mut cx.session.offer;
         match option.to_ascii_lowercase().as_slice() {

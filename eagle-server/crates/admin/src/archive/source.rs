@@ -211,9 +211,15 @@ impl Piece {
             }
             Ok(_) => return fail(format!("{} answers ARCHIVE READ wrongly", peer.address)),
         };
-        let history = |pair: &[Reply]| (text_of(&pair[0]), number_of(&pair[1]).unwrap_or(u64::MAX));
+        let history =
+            |pair: &[Reply; 2]| (text_of(&pair[0]), number_of(&pair[1]).unwrap_or(u64::MAX));
         Ok(Some(Piece {
-            histories: items_of(&items[0]).chunks_exact(2).map(history).collect(),
+            histories: items_of(&items[0])
+                .as_chunks::<2>()
+                .0
+                .iter()
+                .map(history)
+                .collect(),
             offset: number_of(&items[1]).unwrap_or(0),
             bytes: match items.pop() {
                 Some(Reply::Bulk(bytes)) => Some(bytes),

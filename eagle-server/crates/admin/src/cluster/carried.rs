@@ -244,7 +244,7 @@ fn settings(node: &mut Peer<'_>) -> Result<Named, Failure> {
     if let Ok(reply) = node.try_call(&request)? {
         words.extend(items_of(&reply).iter().map(bytes));
     }
-    let pairs = words.chunks_exact(2);
+    let pairs = words.as_chunks::<2>().0.iter();
     Ok(pairs
         .map(|pair| (pair[0].clone(), pair[1].clone()))
         .collect())

@@ -79,13 +79,13 @@ fn sizes(peer: &mut Peer<'_>, db: u64, slots: &[u16]) -> Result<Vec<u64>, Failur
         return fail(format!("{} refuses MEMORY USAGE: {refusal}", peer.address));
     }
     let mut usages = usages.iter();
-    let estimate = |replies: &[Reply]| {
+    let estimate = |replies: &[Reply; 2]| {
         let samples = usages.by_ref().take(strings_of(&replies[1]).count());
         let samples: Vec<u64> = samples.flatten().filter_map(number_of).collect();
         let mean = samples.iter().sum::<u64>() / samples.len().max(1) as u64;
         mean.saturating_mul(number_of(&replies[0]).unwrap_or(0))
     };
-    Ok(listed.chunks_exact(2).map(estimate).collect())
+    Ok(listed.as_chunks::<2>().0.iter().map(estimate).collect())
 }
 
 fn load(access: &Access, cluster: &Cluster, seconds: u16) -> Result<Vec<u64>, Failure> {

@@ -244,9 +244,8 @@ mod tests {
         (dir, path)
     }
 
-    /// Sets directives like CONFIG SET.
     fn rewritten(old: &[u8], config: &Config, users: &[Vec<u8>], forces_all: bool) -> Vec<u8> {
-        super::rewritten(old, &config.clone().into(), [&[], users], forces_all, &[])
+        super::rewritten(old, config, [&[], users], forces_all, &[])
     }
 
     fn assignments(config: &mut Config, pairs: &[(&str, &str)]) {

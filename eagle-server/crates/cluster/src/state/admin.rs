@@ -570,7 +570,7 @@ pub(super) fn parse_slot(bytes: &[u8]) -> Result<u16, AdminError> {
 
 fn parse_ranges(bounds: &[&[u8]]) -> Result<Vec<u16>, AdminError> {
     let mut slots = Vec::new();
-    for pair in bounds.chunks_exact(2) {
+    for pair in bounds.as_chunks::<2>().0 {
         let (first, last) = (parse_slot(pair[0])?, parse_slot(pair[1])?);
         if first > last {
             return Err(AdminError::InvertedRange(first, last));

@@ -209,10 +209,7 @@ impl ClusterState {
             Manual::None => return,
             Manual::Yields {
                 replica, until_ms, ..
-            } => (
-                until_ms,
-                Some(replica).filter(|_| self.replication.is_still),
-            ),
+            } => (until_ms, self.replication.is_still.then_some(replica)),
             Manual::Takes {
                 until_ms, is_ready, ..
             } => (until_ms, self.me().primary.filter(|_| !is_ready)),

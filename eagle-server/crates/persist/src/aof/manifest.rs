@@ -273,7 +273,7 @@ impl Manifest {
             return Err(FORMAT);
         }
         let (mut name, mut seq, mut kind) = (None, None, None);
-        for pair in words.chunks_exact(2) {
+        for pair in words.as_chunks::<2>().0 {
             let value = &pair[1];
             match &pair[0].to_ascii_lowercase()[..] {
                 b"file" if value.iter().any(|byte| matches!(byte, b'/' | b'\\')) => {

@@ -166,7 +166,7 @@ pub(super) fn misbehave(input: &[u8]) {
 
 /// Corrupts one byte for every three bytes of `changes`: two give the position, and one the bits to flip.
 fn spoil(bytes: &mut [u8], changes: &[u8]) {
-    for change in changes.chunks_exact(3) {
+    for change in changes.as_chunks::<3>().0 {
         let at = usize::from(u16::from_le_bytes([change[0], change[1]])) % bytes.len();
         bytes[at] ^= change[2];
     }

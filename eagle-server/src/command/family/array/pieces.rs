@@ -69,7 +69,7 @@ impl Elements {
         let (key, words) = (change.argv[1], &change.argv[2..]);
         match change.entry.command.name {
             "arseek" => {
-                self.next = Some(number(words[0])?).filter(|_| self.count_min > 0);
+                self.next = (self.count_min > 0).then_some(number(words[0])?);
                 return Some(());
             }
             "arinsert" => return self.insert(key, words, u64::MAX, out),
@@ -90,7 +90,7 @@ impl Elements {
                 }
             }
             "ardelrange" => {
-                for ends in words.chunks_exact(2) {
+                for ends in words.as_chunks::<2>().0 {
                     let (start, end) = (number(ends[0])?, number(ends[1])?);
                     self.note_deleted(start.max(end), start.abs_diff(end).saturating_add(1));
                 }

@@ -112,7 +112,7 @@ fn import(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 
 fn ranges(bounds: &[&[u8]]) -> Result<SlotSet, CommandError> {
     let mut slots = SlotSet::new();
-    for pair in bounds.chunks_exact(2) {
+    for pair in bounds.as_chunks::<2>().0 {
         let (first, last) = (slot(pair[0])?, slot(pair[1])?);
         if first > last {
             return Err(error(format!(

@@ -276,7 +276,7 @@ fn message(words: &[&str]) -> Vec<u8> {
 fn finish(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let cluster = cluster(cx)?;
     let value = |name: &str| {
-        let mut pairs = args.rest().chunks_exact(2);
+        let mut pairs = args.rest().as_chunks::<2>().0.iter();
         let pair = pairs.find(|pair| pair[0].eq_ignore_ascii_case(name.as_bytes()));
         pair.map(|pair| pair[1])
     };

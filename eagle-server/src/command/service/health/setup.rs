@@ -95,8 +95,9 @@ fn could_replicate_itself(node: &Node, config: &Config) -> bool {
     let default = node.clients.acl.default_user();
     let identity = match (name.is_empty(), password.is_empty()) {
         _ if logs_in_by_certificate(config) => return true,
-        (_, true) => Some(default.clone())
-            .filter(|_| default.user().is_nopass() && default.user().is_enabled()),
+        (_, true) => {
+            (default.user().is_nopass() && default.user().is_enabled()).then(|| default.clone())
+        }
         // AUTH with a password but no user name fails if the default user has `nopass`.
         (true, false) if default.user().is_nopass() => None,
         (true, false) => node

@@ -234,7 +234,7 @@ impl ClusterState {
                 let ports = Ports::from_bus((answer.port, answer.pport), self.config.tls_cluster);
                 line.ports = Some(ports);
                 line.host_name = answer.status.host_name.clone();
-                line.shard_id = Some(answer.status.shard).filter(|_| line.primary.is_none());
+                line.shard_id = line.primary.is_none().then_some(answer.status.shard);
             }
         }
         for line in &table.nodes {

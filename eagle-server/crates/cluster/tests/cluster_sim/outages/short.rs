@@ -130,7 +130,7 @@ impl Run {
         };
         self.world.crash(lost, FOR_GOOD_MS);
         self.run_for(span_ms.saturating_sub(at_ms));
-        self.heal(Some(lost).filter(|_| is_silent));
+        self.heal(is_silent.then_some(lost));
         lost
     }
 
