@@ -13,7 +13,7 @@
 //!
 //! # Commit
 //!
-//! A transaction and its record become permanent by one store: that of the **head**. [`Tx::commit_logged`] holds the
+//! A transaction and its record become permanent by one store: that of the **head**. A logged commit holds the
 //! ring's lock while it writes the record after the head, appends a RING entry with the new head to its own log,
 //! fences, and stores the head. Recovery completes a transaction if the head has reached the value in its RING entry,
 //! and undoes any other. So the stream has neither gaps nor records of changes that did not happen. The number of

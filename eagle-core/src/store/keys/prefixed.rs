@@ -106,7 +106,7 @@ impl<'a> View<'a> {
     }
 
     /// Removes all keys that begin with `prefix`. If they are many, and most of their slot, its table goes to the trash as a whole;
-    /// then the keys are not noted as [lost](View::lost). After an error, the caller must roll back.
+    /// then the keys are not noted as [lost](crate::store::Committed::lost). After an error, the caller must roll back.
     ///
     /// `removed` gets each of the keys. Without it, the slot may need no walk.
     pub fn flush_prefixed(

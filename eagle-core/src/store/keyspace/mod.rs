@@ -356,7 +356,7 @@ impl Keyspace {
     }
 
     /// The slots in which blocked clients wait for keys. Views record the keys there that become ready
-    /// ([`View::readied`](crate::store::View::readied)).
+    /// ([`Committed::readied`](crate::store::Committed::readied)).
     pub fn awaited(&self) -> &Interest {
         &self.awaited
     }

@@ -197,13 +197,16 @@ impl Committed<'_> {
         self.rare.as_ref().map_or(&[], |rare| &rare.unasked)
     }
 
-    /// See [`View::readied`](crate::store::View::readied).
+    /// The keys that blocked clients ([`Keyspace::awaited`](crate::store::Keyspace::awaited)) should look at: new keys, values that replace
+    /// one of another type, and streams with a new entry. Adding to another collection does not count. FLUSHDB and SWAPDB record nothing: the
+    /// caller knows. Values of extended types are left out, as no client blocks on them.
     #[inline]
     pub fn readied(&self) -> &[Readied] {
         self.rare.as_ref().map_or(&[], |rare| &rare.readied)
     }
 
-    /// See [`View::lost`](crate::store::View::lost).
+    /// Streams and extended values that are gone or were replaced, and new extended values. Only some blocked clients need to know: those
+    /// whose wait ends with the key (XREADGROUP, TS.READ).
     #[inline]
     pub fn lost(&self) -> &[(u8, Box<[u8]>)] {
         self.rare.as_ref().map_or(&[], |rare| &rare.lost)

@@ -19,7 +19,7 @@ impl View<'_> {
         }
     }
 
-    /// Adds a key to [`View::readied`] that has replaced a removed one, as other clients see it.
+    /// Adds a key to [`Committed::readied`](crate::store::Committed::readied) that has replaced a removed one, as other clients see it.
     pub fn note_readied(&mut self, db: u8, key: &[u8]) {
         if self.keyspace().awaited().covers(key)
             && let Some(kind) = self

@@ -6,7 +6,7 @@
 //! steps, with nothing locked. So the output may block: only the walk waits for it.
 //!
 //! A file is written under a temporary name, synced, and renamed. So the snapshot's name always means a complete
-//! file, or none. [`stream`] writes snapshots elsewhere (to replicas), into any `Write`.
+//! file, or none. [`stream_for`] writes snapshots elsewhere (to replicas), into any `Write`.
 
 use super::backlog::Backlog;
 use super::encoder::{Output, Spelling};

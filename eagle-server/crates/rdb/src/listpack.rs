@@ -161,7 +161,7 @@ impl Default for ListpackWriter {
 impl ListpackWriter {
     /// Appends a string, as an integer if it is the text of one.
     ///
-    /// The caller keeps the blob within [`WRITTEN_BYTES_MAX`].
+    /// The caller keeps the blob within 1 GiB.
     pub fn push(&mut self, bytes: &[u8]) {
         let from = self.blob.len();
         match integer::canonical(bytes) {
@@ -192,8 +192,7 @@ impl ListpackWriter {
     pub fn finish(mut self) -> Vec<u8> {
         self.blob.push(END);
         let count = u16::try_from(self.count).unwrap_or(COUNT_UNKNOWN);
-        let bytes = u32::try_from(self.blob.len())
-            .expect("the caller keeps the blob within WRITTEN_BYTES_MAX");
+        let bytes = u32::try_from(self.blob.len()).expect("the caller keeps the blob within 1 GiB");
         self.blob[..4].copy_from_slice(&bytes.to_le_bytes());
         self.blob[4..HEADER_BYTES].copy_from_slice(&count.to_le_bytes());
         self.blob

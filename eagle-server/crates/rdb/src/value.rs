@@ -280,7 +280,7 @@ pub fn write_string_apart(
 
 /// Appends a hash with expiring fields, with its type byte.
 ///
-/// For [`HashForm::Listpack`], the fields must be within the limits of [`HashForm::of`].
+/// For [`HashForm::Listpack`], the fields must be within the limits of a listpack.
 #[cfg(any(test, feature = "testing"))]
 pub fn write_timed_hash<'f>(
     out: &mut Vec<u8>,
@@ -293,7 +293,7 @@ pub fn write_timed_hash<'f>(
 
 /// Appends a hash with its type byte.
 ///
-/// For [`HashForm::Listpack`], the pairs must be within the limits of [`HashForm::of`].
+/// For [`HashForm::Listpack`], the pairs must be within the limits of a listpack.
 pub fn write_hash<'p>(
     out: &mut Vec<u8>,
     pairs: impl ExactSizeIterator<Item = (&'p [u8], &'p [u8])>,

@@ -1,7 +1,7 @@
 //! System calls that change files which must survive a power cut.
 //!
 //! In tests of this crate, each call is [recorded](super::record), to compute what a power cut could leave
-//! ([`power_cut`](super::power_cut)). So every sync that correctness depends on must be made here. A sync that only
+//! (`power_cut`). So every sync that correctness depends on must be made here. A sync that only
 //! makes the disk start earlier need not.
 
 use super::record::{self, Change, SyncTarget};

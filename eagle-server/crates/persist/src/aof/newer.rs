@@ -26,7 +26,7 @@ pub enum Newer {
     Unknown,
 }
 
-/// The AUX field by which [`include`] recognises the snapshot file that `keyspace` was loaded from.
+/// The AUX field by which [`include()`] recognises the snapshot file that `keyspace` was loaded from.
 pub(super) fn beside_note(keyspace: &Keyspace) -> (&'static str, String) {
     (BESIDE_NOTE, hex::encode(keyspace.origin()))
 }
@@ -75,7 +75,7 @@ pub fn are_of_eagledb(place: &AofPlace, manifest: &Manifest) -> bool {
     Base::read(place, manifest).is_ok_and(|base| base.is_some_and(|base| base.marks.pool.is_some()))
 }
 
-/// Compares the files with the snapshot at `path`, which they do not [`include`]. `is_brought`: the last pool has known another file at
+/// Compares the files with the snapshot at `path`, which they do not [`include()`]. `is_brought`: the last pool has known another file at
 /// that path.
 pub fn compare(
     place: &AofPlace,

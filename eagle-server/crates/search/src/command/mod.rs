@@ -241,7 +241,7 @@ impl Request {
         (ms > 0).then(|| Duration::from_millis(ms))
     }
 
-    /// If false, [`Request::finish`] needs no parts.
+    /// If false, [`Request::finish_with`] needs no parts.
     pub fn needs_shards(&self) -> bool {
         !matches!(self.command, Command::Explain { .. })
     }

@@ -1,4 +1,4 @@
-//! The index definitions of Redis and Valkey. Each becomes the arguments of FT.CREATE, so [`Schema::parse`] decides which are taken.
+//! The index definitions of Redis and Valkey. Each becomes the arguments of FT.CREATE, so [`Schema::parse_with`] decides which are taken.
 
 mod protobuf;
 mod redis;

@@ -31,7 +31,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(600);
 /// The most bytes of one read.
 const READ_BYTES: usize = 4096;
 
-/// A handshake in progress. It does no I/O itself, except in [`Handshake::run`].
+/// A handshake in progress. It does no I/O itself.
 pub struct Handshake {
     connection: UnbufferedServerConnection,
     /// Bytes received and not yet consumed. rustls has been given the bytes before `shown`.
