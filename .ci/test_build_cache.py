@@ -17,7 +17,8 @@ class Checkouts(unittest.TestCase):
         self.addCleanup(folder.cleanup)
         self.root = Path(folder.name)
         self.variables = os.environ | {"EAGLEDB_BUILD_CACHE": str(self.root / "cache")}
-        for name in ("CARGO_TARGET_DIR", "CARGO_INCREMENTAL"):
+        # With CI, cargo keeps no incremental state.
+        for name in ("CARGO_TARGET_DIR", "CARGO_INCREMENTAL", "CI"):
             self.variables.pop(name, None)
 
     def call(self, checkout, *words):
