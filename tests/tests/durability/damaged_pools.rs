@@ -138,7 +138,8 @@ fn damaged_files_do_not_replace_a_damaged_pool() {
 
 #[test]
 fn a_cut_pool_is_replaced_only_by_files_that_have_all_writes() {
-    let mut server = Launch::eagledb().option("save", "3600 1").start();
+    let launch = Launch::eagledb().option("save", "3600 1");
+    let mut server = launch.option("appendonly", "no").start();
     let pool = pool_of(&server);
     let cut = || {
         let at = PoolImage::read(&pool).places_of(BALANCE)[0];
