@@ -125,7 +125,10 @@ fn a_server_loads_its_files_if_they_have_all_writes() {
 
 #[test]
 fn damaged_files_do_not_replace_a_damaged_pool() {
-    let mut server = Launch::eagledb().option("save", "3600 1").start();
+    let mut server = Launch::eagledb()
+        .option("save", "3600 1")
+        .option("appendonly", "no")
+        .start();
     write(&server);
     damage(&mut server);
     flip(&server.dir().join("dump.rdb"), 400);

@@ -54,7 +54,10 @@ fn flip_in_file(file: &Path, text: &str) {
 
 #[test]
 fn a_snapshot_from_before_a_kill_replaces_no_pool() {
-    let mut server = Launch::eagledb().option("save", "3600 1").start();
+    let mut server = Launch::eagledb()
+        .option("save", "3600 1")
+        .option("appendonly", "no")
+        .start();
     write(&server);
     assert!(server.stop().success());
     server.start();
@@ -566,7 +569,10 @@ fn a_primary_without_a_backlog_names_the_setting() {
 
 #[test]
 fn the_proof_for_a_pool_that_cannot_be_opened_outlasts_a_failed_start() {
-    let mut server = Launch::eagledb().option("save", "3600 1").start();
+    let mut server = Launch::eagledb()
+        .option("save", "3600 1")
+        .option("appendonly", "no")
+        .start();
     server.client().call(&["FUNCTION", "LOAD", LIBRARY]).text();
     write(&server);
     assert!(server.stop().success());
