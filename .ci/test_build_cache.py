@@ -17,9 +17,9 @@ class Checkouts(unittest.TestCase):
         self.addCleanup(folder.cleanup)
         self.root = Path(folder.name)
         self.variables = os.environ | {"EAGLEDB_BUILD_CACHE": str(self.root / "cache")}
-        # With CI, cargo keeps no incremental state.
-        for name in ("CARGO_TARGET_DIR", "CARGO_INCREMENTAL", "CI"):
-            self.variables.pop(name, None)
+        self.variables.pop("CARGO_TARGET_DIR", None)
+        # As in .ci/run.
+        self.variables["CARGO_INCREMENTAL"] = "1"
 
     def call(self, checkout, *words):
         return subprocess.run(words, cwd=checkout, env=self.variables, check=True, capture_output=True, text=True)

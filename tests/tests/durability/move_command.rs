@@ -336,6 +336,22 @@ fn the_warning_of_unknown_commands_leaves_out_what_nodes_send_each_other() {
 }
 
 #[test]
+fn the_check_names_a_line_that_turns_the_log_off() {
+    let old = old_server().start();
+    for (file, is_named) in [
+        ("", false),
+        ("appendonly no", true),
+        ("appendonly no\npreset durable", false),
+        ("appendonly no\nsave ''", false),
+        ("appendonly no\npreset cache\nsave 3600 1", false),
+    ] {
+        let new = Launch::eagledb().with_default_snapshots();
+        let said = run(&old, &new.config_file(file).start(), &["--check"]).success();
+        assert_eq!(said.contains("`appendonly no`"), is_named, "{file}: {said}");
+    }
+}
+
+#[test]
 fn a_replica_with_other_data_does_not_take_over() {
     let launch = preset::eagledb()
         .option("replica-read-only", "no")
