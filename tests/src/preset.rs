@@ -64,10 +64,11 @@ impl Preset {
 
     /// Prepares a launch of the server under test, with this preset. An option that the test adds overrides the preset's value.
     pub fn launch(self) -> Launch {
+        let launch = (Launch::eagledb().with_default_snapshots()).with_default_failover();
         match self {
             // Pass no `preset` option at all, because Redis and early releases of EagleDB do not know that directive.
-            Preset::None => Launch::eagledb(),
-            _ => (Launch::eagledb().with_default_snapshots()).option("preset", self.name()),
+            Preset::None => launch,
+            _ => launch.option("preset", self.name()),
         }
     }
 

@@ -64,6 +64,8 @@ pub struct Launch {
     certificates: Option<Certificates>,
     /// Whether it has a plain port.
     has_plain_port: bool,
+    /// Whether a cluster node keeps the default of `cluster-lossless`.
+    has_default_failover: bool,
 }
 
 impl Launch {
@@ -109,6 +111,7 @@ impl Launch {
             ready: "Sentinel ID is",
             certificates: None,
             has_plain_port: true,
+            has_default_failover: false,
         }
     }
 
@@ -122,6 +125,7 @@ impl Launch {
             ready: "Ready to accept connections",
             certificates: None,
             has_plain_port: true,
+            has_default_failover: false,
         };
         launch
             .option("bind", "127.0.0.1")
@@ -149,6 +153,25 @@ impl Launch {
             self.options.drain(at..at + 2);
         }
         self
+    }
+
+    /// Lets a cluster node keep `cluster-lossless auto`. Otherwise it gets `no`, unless the launch names that directive or a preset. With
+    /// lossless failover, a primary is replaced if its restart takes 0.4 s, as on a busy machine.
+    pub fn with_default_failover(self) -> Launch {
+        Launch {
+            has_default_failover: true,
+            ..self
+        }
+    }
+
+    fn failover_options(&self) -> &'static [&'static str] {
+        let texts = self.options.iter().chain(&self.config_file);
+        let names = |word| texts.clone().any(|text| text.contains(word));
+        let is_plain_node = names("cluster-enabled") && !names("lossless") && !names("preset");
+        match is_plain_node && self.kind == Kind::EagleDb && !self.has_default_failover {
+            true => &["--cluster-lossless", "no"],
+            false => &[],
+        }
     }
 
     /// Makes EagleDB give its connections to its threads in turn, for good. Tests that look for races need that: otherwise
@@ -309,6 +332,7 @@ impl Server {
             .arg("--dir")
             .arg(self.dir())
             .args(&self.launch.options)
+            .args(self.launch.failover_options())
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a file descriptor is free"))
             .stderr(log)

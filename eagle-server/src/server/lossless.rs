@@ -55,7 +55,7 @@ pub(super) fn configure(node: &Arc<Node>) -> Result<(), String> {
 }
 
 /// Tells lossless failover where the loaded data came from. `replaces_pool` is true if an administrator has put the loaded file in place of
-/// the pool. Returns a task that watches the append-only files until shutdown.
+/// the pool. Returns a task that watches the append-only files and the link to the primary until shutdown.
 pub(super) fn start(
     node: &Arc<Node>,
     cluster: &Arc<Cluster>,
@@ -93,6 +93,18 @@ pub(super) fn start(
                 () = next_look => {}
             }
             fsync_claim::renew(&node);
+            renew_link(&node);
         }
+    }
+}
+
+/// Connects to the primary again if that has turned lossless failover on, because the two agree on a term only in their handshake. A full
+/// synchronisation ends first.
+fn renew_link(node: &Node) {
+    if let (Some(link), Some(cluster)) = (node.replication.following.link(), &node.cluster)
+        && link.is_up()
+        && cluster.look(ClusterState::needs_new_link)
+    {
+        link.hang_up();
     }
 }

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Starts six nodes of a release, with replicas, lossless failover and shared users and settings. Upgrades them to this
 # checkout with `eagledb cluster upgrade --to-version` while clients write, and fails if an acknowledged write is lost.
+# Six more nodes have no options. They are restarted one by one with this checkout, and then with the release again.
 #
 # usage: tests/lab/upgrade/run.sh [COMMIT]      (1fe4b59f or later; by default the last release in eagle-core/FORMAT.md)
 #   EAGLEDB_OLD_BIN  a binary of the release; by default build.sh builds one from git

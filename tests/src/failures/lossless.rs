@@ -1,4 +1,4 @@
-//! The stricter rules for a cluster with `cluster-lossless yes`, in whose history all reads are from primaries.
+//! The stricter rules for a cluster with lossless failover, in whose history all reads are from primaries.
 //!
 //! Every reply, of a push or of a read, shows a beginning of the final list. It shows no less than a reply that had arrived
 //! before its request was sent.

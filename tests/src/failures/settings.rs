@@ -98,9 +98,10 @@ impl Settings {
     }
 
     /// Returns these settings with the preset's values in place of the defaults. Only the defaults that affect the test's clients and
-    /// checks are replaced.
-    pub(super) fn under(mut self, preset: Preset) -> Settings {
+    /// checks are replaced. `is_automatic` says whether the server has `cluster-lossless auto`, which Redis and Valkey lack.
+    pub(super) fn under(mut self, preset: Preset, is_automatic: bool) -> Settings {
         let defaults = match preset {
+            Preset::None if is_automatic => "Lossless=yes",
             Preset::None => "",
             Preset::Durable => "Dialect=redis-8.8 Lossless=yes",
             Preset::Cache => "Dialect=redis-8.8",

@@ -170,10 +170,12 @@ impl Site {
             addresses,
             network,
             preset,
-            settings: settings.under(preset),
+            settings: settings.under(preset, false),
             work,
         };
         site.form(settings);
+        let mode = site.insist(0, "CONFIG GET cluster-lossless");
+        site.settings = settings.under(preset, mode.items().iter().any(|it| it.text() == "auto"));
         site.archive = settings.has(Setting::Archive).then(|| site.start_archive());
         site
     }

@@ -5,6 +5,7 @@ use eagledb_tests::admin::Running;
 use eagledb_tests::cluster::NODE_TIMEOUT_MS;
 use eagledb_tests::ledger::Ledger;
 use eagledb_tests::port::BUS_OFFSET;
+use eagledb_tests::preset::Preset;
 use eagledb_tests::released::Recording;
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::{
@@ -12,6 +13,7 @@ use eagledb_tests::{
 };
 use std::fs;
 use std::os::unix::fs::symlink;
+use std::path::Path;
 use tempfile::TempDir;
 
 const SHARDS: usize = 3;
@@ -260,6 +262,42 @@ fn a_running_cluster_of_a_release_is_upgraded_and_loses_no_write() {
             2 + 2 * NODES,
             "shared users are lost: {users:?}"
         );
+    }
+}
+
+/// The nodes have no directive for failover or files. So the upgrade turns lossless failover on, and going back turns it off.
+#[test]
+#[ignore = "needs the binary of a release: tests/lab/upgrade/run.sh"]
+fn a_plain_cluster_of_a_release_is_upgraded_and_goes_back_without_loss() {
+    let old = std::env::var_os("EAGLEDB_OLD_BIN").expect("EAGLEDB_OLD_BIN names a binary");
+    let dir = TempDir::new().unwrap();
+    let installed = dir.path().join("eagledb");
+    symlink(&old, &installed).unwrap();
+    let launch = Preset::None.launch().program(installed.clone());
+    let launch = launch.option("repl-diskless-sync-delay", "0");
+    let mut cluster = Cluster::create(vec![launch.clone(); SHARDS]);
+    for primary in 0..SHARDS {
+        cluster.add_replica(launch.clone(), primary);
+    }
+    let mut ledgers = [0, 1].map(|seed| start_writers(&cluster.nodes[seed]));
+    let mut restart_all = |cluster: &mut Cluster, program: &Path| {
+        fs::remove_file(&installed).unwrap();
+        symlink(program, &installed).unwrap();
+        for index in 0..NODES {
+            assert!(cluster.nodes[index].stop().success());
+            cluster.nodes[index].start();
+            cluster.wait_agreed();
+            ledgers.iter_mut().for_each(Ledger::resume);
+        }
+    };
+    restart_all(&mut cluster, binary::eagledb());
+    wait_lossless(&cluster);
+    restart_all(&mut cluster, Path::new(&old));
+    for node in &cluster.nodes {
+        assert!(!call(node, "CLUSTER INFO").text().contains("lossless"));
+    }
+    for ledger in &mut ledgers {
+        ledger.check();
     }
 }
 

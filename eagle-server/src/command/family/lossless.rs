@@ -2,13 +2,18 @@
 
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
-use eagle_cluster::NodeId;
 use eagle_cluster::lossless::Term;
 use eagle_cluster::state::ClusterState;
+use eagle_cluster::{Cluster, NodeId};
 use std::sync::Arc;
 
 /// REPLCONF lossless id/term: the replica names itself and the latest term that it knows. The reply is this primary's term.
 pub(super) fn offer(cx: &mut Context<'_>, value: &[u8]) -> Outcome {
+    const NO_TERM: CommandError = CommandError::new("TRYAGAIN This node does not hold a term yet");
+    let is_turning_on = |cluster: &Arc<Cluster>| cluster.act(|state, _| state.is_turning_on());
+    if cx.node.cluster.as_ref().is_some_and(is_turning_on) {
+        return Err(NO_TERM);
+    }
     let Some(cluster) = cx
         .node
         .cluster
@@ -26,9 +31,7 @@ pub(super) fn offer(cx: &mut Context<'_>, value: &[u8]) -> Outcome {
         .zip(Term::parse(known))
         .ok_or(errors::SYNTAX)?;
     let term = cluster.act(|state, _| state.admit_replica(known));
-    let term = term.ok_or(CommandError::new(
-        "TRYAGAIN This node does not hold a term yet",
-    ))?;
+    let term = term.ok_or(NO_TERM)?;
     cx.session.replica_term = Some(Box::new((id, term)));
     cx.out.simple(term.to_string());
     Ok(Flow::Done)

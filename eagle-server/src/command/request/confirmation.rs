@@ -28,7 +28,7 @@ pub(in crate::command) fn is_lossless(
         thread.with_config(|config| {
             let config = &config.lossless;
             let mut users = config.cluster_lossless_users.split_ascii_whitespace();
-            config.cluster_lossless != Some(LosslessMode::OnRequest)
+            config.cluster_lossless != LosslessMode::OnRequest
                 || users.any(|name| name.as_bytes() == user.name())
         })
     };

@@ -6,8 +6,9 @@ use eagle_base::config::Config;
 use eagle_base::config::topic::lossless::LosslessMode;
 use eagle_cluster::lossless;
 
+/// Whether the directive demands lossless failover, whatever the cluster's members are.
 pub(crate) fn is_on(config: &Config) -> bool {
-    (config.lossless.cluster_lossless).is_some_and(|mode| mode != LosslessMode::No)
+    [LosslessMode::Yes, LosslessMode::OnRequest].contains(&config.lossless.cluster_lossless)
 }
 
 pub(crate) fn apply(node: &Node, config: &Config) -> Result<(), String> {
@@ -23,7 +24,8 @@ pub(crate) fn apply(node: &Node, config: &Config) -> Result<(), String> {
     let wanted = lossless::Settings {
         sentinel_port: (!sentinel.cluster_sentinel_name.is_empty()).then_some(sentinel_port),
         is_on: is_on(config) && !is_suspended,
-        is_turned_off: is_suspended || config.lossless.cluster_lossless == Some(LosslessMode::No),
+        is_automatic: config.lossless.cluster_lossless == LosslessMode::Auto && !is_suspended,
+        is_turned_off: is_suspended || config.lossless.cluster_lossless == LosslessMode::No,
         replicas_vote: config.lossless.cluster_replicas_vote,
         is_witness: config.lossless.cluster_witness,
         timeout_ms: config.lossless.cluster_lossless_timeout,

@@ -195,7 +195,16 @@ fn table(overview: &Overview) -> Vec<String> {
 
 /// Whether lossless failover works, if any node has it on.
 fn lossless(overview: &Overview) -> Vec<String> {
-    let holders = || overview.answers().filter(|(_, answer)| !answer.is_witness);
+    // Without a replica, a shard has no failover.
+    let is_primary_of = |id, other: &Entry| other.line.primary == Some(id);
+    let has_copies = |node: &Entry| {
+        node.line.primary.is_some()
+            || (overview.nodes.iter()).any(|it| is_primary_of(node.line.id, it))
+    };
+    let holders = || {
+        (overview.answers())
+            .filter(|(node, answer)| has_copies(node) || !answer.lossless_state.is_empty())
+    };
     if holders().all(|(_, answer)| answer.lossless_state.is_empty()) {
         return Vec::new();
     }
@@ -214,6 +223,11 @@ fn lossless(overview: &Overview) -> Vec<String> {
             "unconfirmed",
             "cannot confirm the copy at",
             "Such a replica has no contact to its primary, and may lack acknowledged writes.",
+        ),
+        (
+            "exempt",
+            "does not wait for",
+            "Such a replica has cluster-replica-no-failover.",
         ),
         ("waiting", "waits for the voters at", "Replies wait too."),
         (

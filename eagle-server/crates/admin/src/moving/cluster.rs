@@ -459,7 +459,8 @@ fn wait_until_electable(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<(), Fa
     let what = format!("{} to be electable", new.address);
     wait_for(&what, AGREE_TIMEOUT, || {
         let is_lossless = !old.cluster_info()?.text(STATE).is_empty();
-        match !is_lossless || new.cluster_info()?.text(STATE) == "synchronous" {
+        // An exempt replica becomes synchronous when it asks for the failover.
+        match !is_lossless || matches!(new.cluster_info()?.text(STATE), "synchronous" | "exempt") {
             true => Ok(()),
             false => fail("its shard has lossless failover, and it is not a synchronous replica"),
         }

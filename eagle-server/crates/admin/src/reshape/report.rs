@@ -66,7 +66,8 @@ impl Report {
             lacks_login: has_password && peer.setting("masterauth")? == Some(Vec::new()),
             is_witness: cluster_info.text("cluster_witness") == "yes",
             replicas_vote: cluster_info.text("cluster_replicas_vote") == "yes",
-            is_lossless: !cluster_info.text("cluster_lossless_state").is_empty(),
+            is_lossless: !cluster_info.text("cluster_lossless_state").is_empty()
+                || (peer.setting("cluster-lossless")?).is_some_and(|mode| mode == b"auto"),
             is_dead: false,
         };
         let report = Report {

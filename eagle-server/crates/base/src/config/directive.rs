@@ -239,10 +239,8 @@ mod tests {
                 false => vec![&shown],
             };
             let mut again = config.clone();
-            // Skip two directives, whose shown value cannot be assigned back. An unset `replicaof` is shown as an empty string, which is
-            // not a valid value. An unset `cluster-lossless` is shown as `no`, but an explicit `no` means something else: it overrides the
-            // shard's mode.
-            if !["replicaof", "cluster-lossless"].contains(&directive.name) {
+            // An unset `replicaof` is shown as an empty string, which is not a valid value.
+            if directive.name != "replicaof" {
                 again
                     .assign(directive, &words)
                     .unwrap_or_else(|e| panic!("{}: {e}", directive.name));

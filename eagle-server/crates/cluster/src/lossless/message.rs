@@ -166,6 +166,7 @@ mod tests {
             keepers: [id(b'c')].into(),
             former_keepers: [].into(),
             is_moving: true,
+            is_automatic: true,
         };
         let kept = |record| Message::Kept {
             shard,

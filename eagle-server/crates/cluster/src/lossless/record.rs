@@ -54,6 +54,8 @@ pub struct Record {
     pub former_keepers: BTreeSet<NodeId>,
     /// Slots move to or from the shard. Moves rely on an election taking a node timeout.
     pub is_moving: bool,
+    /// The shard has `cluster-lossless auto`. Release 0.6.0 cannot read such a record. A record without members never has the flag.
+    pub is_automatic: bool,
 }
 
 impl Record {
@@ -67,7 +69,7 @@ impl Record {
     }
 
     pub fn parse(text: &str) -> Option<Record> {
-        let mut fields = text.split('/');
+        let mut fields = text.split('/').peekable();
         let record = Record {
             shard: NodeId::parse(fields.next()?.as_bytes())?,
             term: Term::parse(fields.next()?)?,
@@ -80,6 +82,7 @@ impl Record {
             keepers: parse_ids(fields.next()?).filter(|keepers| !keepers.is_empty())?,
             former_keepers: parse_ids(fields.next()?)?,
             is_moving: parse_flag(fields.next()?)?,
+            is_automatic: fields.next_if_eq(&"auto").is_some(),
         };
         fields.next().is_none().then_some(record)
     }
@@ -91,7 +94,8 @@ impl fmt::Display for Record {
         for ids in [&self.members, &self.keepers, &self.former_keepers] {
             write!(f, "/{}", ids_text(ids, "+"))?;
         }
-        write!(f, "/{}", u8::from(self.is_moving))
+        let mode = if self.is_automatic { "/auto" } else { "" };
+        write!(f, "/{}{mode}", u8::from(self.is_moving))
     }
 }
 

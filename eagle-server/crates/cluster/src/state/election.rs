@@ -23,7 +23,7 @@
 //! [`ReplicationView`]: super::ReplicationView
 
 use super::effect::{Effect, LogLevel};
-use super::lossless::LosslessEvent;
+use super::lossless::{ACCEPTS_LOSS, LosslessEvent};
 use super::node::{Node, NodeKey};
 use super::open::ClusterState;
 use crate::NodeFlags;
@@ -150,10 +150,13 @@ impl ClusterState {
                 LogLevel::Notice,
                 format!("Starting a failover election for epoch {epoch}."),
             );
-            let flags = match self.takes_over() {
+            let mut flags = match self.takes_over() {
                 true => MessageFlags::FORCE_ACK,
                 false => MessageFlags::default(),
             };
+            if self.accepts_loss() {
+                flags = flags.with(ACCEPTS_LOSS);
+            }
             if is_spreading && is_seen {
                 let news = Body::Fail(self.node(primary).id);
                 self.broadcast(MessageFlags::default(), &news);
@@ -203,7 +206,9 @@ impl ClusterState {
         let Some(primary) = self.me().primary.map(|primary| self.node(primary)) else {
             return false;
         };
-        let has_all_writes = self.has_all_writes();
+        // A replica that accepts a loss is judged as in Redis.
+        let accepts_loss = self.accepts_loss();
+        let has_all_writes = self.has_all_writes().filter(|_| !accepts_loss);
         if has_all_writes == Some(false) && !self.is_heir() {
             return false;
         }
@@ -216,9 +221,10 @@ impl ClusterState {
         let timeout_ms = self.config.node_timeout_ms;
         let age_ms_max =
             self.config.replica_ping_period_ms + timeout_ms * self.config.replica_validity_factor;
-        // It takes one timeout to notice the failure, so that time does not count against the copy.
+        // It takes one timeout to notice the failure, and another is left to synchronous replicas. That time does not count against the copy.
+        let waited_ms = timeout_ms * (1 + u64::from(accepts_loss));
         let fresh = self.config.replica_validity_factor == 0
-            || data_age_ms.saturating_sub(timeout_ms) <= age_ms_max;
+            || data_age_ms.saturating_sub(waited_ms) <= age_ms_max;
         let is_fit = fresh && (!self.config.replica_no_failover || self.is_last_resort());
         let has_imports = has_all_writes.is_some() || !self.may_lack_imports();
         primary.is_failed() && primary.slot_count > 0 && is_fit && has_imports

@@ -5,6 +5,7 @@
 
 use super::details::{SENDS_ONLY_OWN_EVENTS, TAKES_DETAILS};
 use super::effect::{Effect, LinkId};
+use super::lossless::KNOWS_AUTOMATIC;
 use super::node::{Node, NodeKey};
 use super::open::ClusterState;
 use super::rounds::Tally;
@@ -269,6 +270,7 @@ impl ClusterState {
             cluster_ok: self.health.ok,
             message_flags: message_flags
                 .with(MessageFlags::EXT_DATA)
+                .with(KNOWS_AUTOMATIC)
                 .with(SENDS_ONLY_OWN_EVENTS)
                 .with(TAKES_DETAILS),
             has_networks: !me.networks.is_empty(),

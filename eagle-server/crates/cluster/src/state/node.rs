@@ -82,6 +82,8 @@ pub(super) struct Node {
     pub failure_reports: Vec<FailureReport>,
     /// From the header of its last message; `None` if none has come since this process started.
     pub marks: Option<Marks>,
+    /// Whether it knows the automatic mode of lossless failover; `None` if no message has come since this process started.
+    pub knows_automatic: Option<bool>,
     /// True if the node votes in elections even without slots. That is possible if the cluster has a witness, or only one or two shards.
     pub has_seat: bool,
     /// True if the node has `cluster-replicas-vote yes`.
@@ -140,6 +142,7 @@ impl Node {
             offset: 0,
             failure_reports: Vec::new(),
             marks: None,
+            knows_automatic: None,
             has_seat: false,
             offers_to_vote: false,
             refusals: 0,

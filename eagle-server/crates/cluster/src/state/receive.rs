@@ -2,7 +2,7 @@
 
 use super::effect::{Effect, LinkId, LogLevel};
 use super::links::Direction;
-use super::lossless::{LosslessEvent, Marks};
+use super::lossless::LosslessEvent;
 use super::moves::MoveEvent;
 use super::node::NodeKey;
 use super::open::ClusterState;
@@ -64,7 +64,7 @@ impl ClusterState {
             .lookup(&header.sender)
             .filter(|key| *key != self.myself)
         {
-            self.notify_lossless(LosslessEvent::Heard(key, Marks(header.marks)));
+            self.notify_lossless(LosslessEvent::Heard(key, &header));
         }
     }
 

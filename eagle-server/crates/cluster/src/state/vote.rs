@@ -4,6 +4,7 @@
 //! after a power cut.
 
 use super::effect::LogLevel;
+use super::lossless::{ACCEPTS_LOSS, KNOWS_AUTOMATIC};
 use super::node::NodeKey;
 use super::open::ClusterState;
 use crate::NodeId;
@@ -73,7 +74,10 @@ impl ClusterState {
         if !self.node(primary).is_failed() && !force && !self.spares(candidate) {
             return Err("its primary is up".into());
         }
-        if let Some(reason) = self.lossless_refusal(candidate, force) {
+        // A replica that does not know the automatic mode ends it.
+        let flags = header.message_flags;
+        let accepts_loss = flags.contains(ACCEPTS_LOSS) || !flags.contains(KNOWS_AUTOMATIC);
+        if let Some(reason) = self.lossless_refusal(candidate, force, accepts_loss) {
             return Err(reason.into());
         }
         let since_vote_ms = self.now_ms.saturating_sub(self.node(primary).voted_ms);

@@ -141,6 +141,24 @@ fn replies_wait_only_briefly_for_replicas_without_progress() {
     check_outages(outages::blocked::run, &["blocked replica"]);
 }
 
+/// The same variable lets this test run for longer.
+#[test]
+fn with_no_options_a_shard_returns_with_its_best_copy() {
+    check_outages(
+        outages::automatic::run,
+        &["went on after a loss", "better replica"],
+    );
+}
+
+/// The same variable lets this test run for longer.
+#[test]
+fn with_no_options_a_failover_loses_no_write_and_no_wait_lasts_for_ever() {
+    check_outages(
+        outages::automatic::run_with_missing_nodes,
+        &["failed primary", "only copy gone", "kept copy"],
+    );
+}
+
 /// With this seed, a replica suspects the other one, whose firewall lets no ping in. It is then elected.
 #[test]
 fn a_suspected_node_counts_again_if_only_its_own_pings_arrive() {

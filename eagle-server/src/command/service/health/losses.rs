@@ -47,7 +47,7 @@ fn by_failover(node: &Node) -> Loss {
 }
 
 pub(super) fn covers_all_clients(node: &Node) -> bool {
-    node.config.load().lossless.cluster_lossless != Some(LosslessMode::OnRequest)
+    node.config.load().lossless.cluster_lossless != LosslessMode::OnRequest
 }
 
 fn by_power_cut_now(node: &Node, config: &Config) -> Loss {

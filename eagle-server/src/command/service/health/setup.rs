@@ -47,7 +47,7 @@ fn digest_of(name: &[u8], user: &User) -> u64 {
 
 pub(super) fn of(node: &Node, users: &mut Users) -> Setup {
     let config = &node.config.snapshot();
-    let is_turned_off = config.lossless.cluster_lossless == Some(LosslessMode::No);
+    let is_turned_off = config.lossless.cluster_lossless == LosslessMode::No;
     let can_take_over = step_down::can_write(node) && !config.cluster.cluster_replica_no_failover;
     let figures = [
         (CAN_TAKE_OVER, u64::from(can_take_over)),

@@ -3,11 +3,11 @@
 //! A replica that was not there at the time lacks these commands, and so does a former primary. If it were elected, it would
 //! answer for keys that have left, or send clients away from keys that have arrived. So the commands are sent again.
 
+use crate::command::service::lossless_settings;
 use crate::node::Node;
 use crate::repl::Phase;
 use crate::session::PausedBy;
 use eagle_base::clock::steady_ms;
-use eagle_base::config::topic::lossless::LosslessMode;
 use eagle_base::propagation::request;
 use eagle_cluster::Cluster;
 use eagle_cluster::config_file::OpenSlot;
@@ -17,8 +17,8 @@ use std::sync::Arc;
 /// Whether replicas get each CLUSTER SETSLOT, also one without a TIMEOUT.
 pub(in crate::command) fn shares_open_slots(node: &Node) -> bool {
     node.dialect().sends_set_slot_to_replicas
-        || (node.config.load().lossless.cluster_lossless)
-            .is_some_and(|mode| mode != LosslessMode::No)
+        || lossless_settings::is_on(&node.config.load())
+        || (node.cluster.as_ref()).is_some_and(|cluster| cluster.gate().is_on())
 }
 
 /// Closes all slots at a replica that has loaded a snapshot, and so may have missed the end of a move. Its primary sends the open ones again.

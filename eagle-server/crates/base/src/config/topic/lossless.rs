@@ -1,11 +1,13 @@
 //! Failover that loses no acknowledged write.
 
 use crate::config::directive::topic;
-use crate::config::kind::{INT_MAX, OneOf, Reject, TEXT, ValueSyntax, YesNo, choices, int};
+use crate::config::kind::{INT_MAX, OneOf, TEXT, YesNo, choices, int};
 
 choices! {
     /// The connections whose replies wait for the synchronous replicas.
     pub enum LosslessMode {
+        /// As with `yes`, while the cluster's members allow it. Waits for missing nodes have a limit.
+        Auto = "auto",
         /// None: the shard has no synchronous replicas.
         No = "no",
         /// All, except those that have sent `CLIENT LOSSLESS OFF`.
@@ -19,8 +21,8 @@ topic! {
     /// Synchronous replication within a shard.
     Lossless at lossless;
 
-    /// Whether replies wait until the synchronous replicas have all that the replies show. Without it, a node follows its shard.
-    cluster_lossless: Option<LosslessMode> = None, "cluster-lossless", IfNamed, OWN;
+    /// Whether replies wait until the synchronous replicas have all that the replies show. With `auto`, they do while all nodes support it.
+    cluster_lossless: LosslessMode = LosslessMode::Auto, "cluster-lossless", OneOf, OWN;
     /// With `on-request`: the users whose replies wait, with spaces between them.
     cluster_lossless_users: String = String::new(), "cluster-lossless-users", TEXT, OWN;
     /// Milliseconds for which replies wait for a late replica, before it stops being synchronous.
@@ -29,22 +31,4 @@ topic! {
     cluster_witness: bool = false, "cluster-witness", YesNo, IMMUTABLE, OWN;
     /// With one or two shards and at least three nodes, replicas vote too, so that a primary can be replaced.
     cluster_replicas_vote: bool = false, "cluster-replicas-vote", YesNo, IMMUTABLE, OWN;
-}
-
-/// Parses and shows `cluster-lossless`. It distinguishes an explicit `no`, which turns lossless failover off, from the unset directive,
-/// which CONFIG GET also shows as `no`.
-struct IfNamed;
-
-impl ValueSyntax<Option<LosslessMode>> for IfNamed {
-    fn read(
-        &self,
-        words: &[&[u8]],
-        _: &Option<LosslessMode>,
-    ) -> Result<Option<LosslessMode>, Reject> {
-        OneOf.read(words, &LosslessMode::No).map(Some)
-    }
-
-    fn show(&self, value: &Option<LosslessMode>) -> Vec<u8> {
-        OneOf.show(&value.unwrap_or(LosslessMode::No))
-    }
 }

@@ -55,7 +55,7 @@ impl Config {
             }
             Preset::Durable => {
                 self.take(&[("appendonly", "yes")], is_unset);
-                ("cluster-lossless", "yes")
+                &[("cluster-lossless", "yes")][..]
             }
             Preset::Cache => {
                 self.take(&[("maxmemory-policy", "allkeys-density")], is_unset);
@@ -68,7 +68,10 @@ impl Config {
                 if is_unset("save") {
                     self.persistence.save.clear();
                 }
-                ("cluster-replica-validity-factor", "0")
+                &[
+                    ("cluster-lossless", "no"),
+                    ("cluster-replica-validity-factor", "0"),
+                ]
             }
         };
         self.take(
@@ -86,7 +89,7 @@ impl Config {
             return;
         }
         self.take(IN_CLUSTER, is_unset);
-        self.take(&[in_cluster], is_unset);
+        self.take(in_cluster, is_unset);
         if is_unset("cluster-bus-secret") && !password.is_empty() {
             self.bus_secret.cluster_bus_secret = bus_secret(password);
         }

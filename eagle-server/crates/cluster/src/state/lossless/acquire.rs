@@ -87,7 +87,7 @@ impl ClusterState {
         self.held_term()
     }
 
-    /// Whether this node needs a term: to serve, or to record that lossless failover is off.
+    /// Whether this node needs a term: to serve, to turn lossless failover on, or to record that it is off.
     pub(super) fn wants_term(&self) -> bool {
         let (me, record) = (self.me(), self.own_record());
         if !me.is_primary() || !self.lossless.has_started || self.lossless.settings.is_witness {
@@ -100,8 +100,8 @@ impl ClusterState {
         }
         if !self.is_lossless() {
             let is_storing = matches!(&self.lossless.primary.phase, Phase::Holding(holder) if !holder.is_settled());
-            return me.slot_count > 0
-                && (is_storing || record.is_some_and(|record| !record.members.is_empty()));
+            let has_members = record.is_some_and(|record| !record.members.is_empty());
+            return self.is_starting() || me.slot_count > 0 && (is_storing || has_members);
         }
         if self.gives_way() {
             return false;
@@ -212,7 +212,7 @@ impl ClusterState {
             .latest
             .clone()
             .filter(|_| !self.lossless.primary.is_forced);
-        latest.unwrap_or_else(|| Record {
+        let mut record = latest.unwrap_or_else(|| Record {
             shard: self.my_shard(),
             term: Term::default(),
             serial: 0,
@@ -220,7 +220,13 @@ impl ClusterState {
             keepers: self.wanted_keepers(&BTreeSet::new()),
             former_keepers: BTreeSet::new(),
             is_moving: false,
-        })
+            is_automatic: false,
+        });
+        if self.lossless.automatic.replaces_keepers {
+            record.keepers = self.wanted_keepers(&record.keepers);
+            record.former_keepers.clear();
+        }
+        record
     }
 
     pub(super) fn on_kept(&mut self, keeper: NodeId, promised: Term, record: Option<Record>) {
@@ -257,13 +263,18 @@ impl ClusterState {
         let Phase::Preparing(attempt) = &self.lossless.primary.phase else {
             return;
         };
-        let (term, latest) = (attempt.term, self.base_record(attempt));
+        let (term, mut latest) = (attempt.term, self.base_record(attempt));
         if !self.is_quorum(&latest, &latest.members, &attempt.promised)
             || self.blocking_voter().is_some()
             || self.misses_record(attempt)
         {
             return;
         }
+        // Only `cluster-lossless yes` begins a shard without the automatic mode. A forced term keeps the mode that this node knows.
+        if latest.members.is_empty() {
+            latest.is_automatic = self.is_automatic() || !self.lossless.primary.is_forced;
+        }
+        latest.is_automatic &= self.is_lossless() && !self.lossless.settings.is_on;
         let is_fit = latest.members.is_empty() || self.is_complete_in(&latest);
         // A node that may have lost writes must compare its data with its replicas before it serves, even if the shard's record lists it as
         // having all writes. A replica may have more data: the shard may not have been lossless at the time, or the disk may have lost
@@ -344,13 +355,15 @@ impl ClusterState {
     }
 
     /// Returns the other synchronous members of the shard that have all acknowledged writes, or have not answered yet. The primary waits
-    /// for these nodes without a time limit. `must_hear_all` is the only case in which it also waits like that for other nodes.
+    /// for these nodes without a time limit, except in the automatic mode. `must_hear_all` is the only case in which it also waits like
+    /// that for other nodes.
     fn possibly_complete(&self, unfit: &Unfit) -> BTreeSet<NodeId> {
         let mut members = unfit.latest.members.clone();
         members.retain(|id| {
             *id != self.my_id()
                 && self.lookup(id).is_some()
                 && unfit.standings.get(id) != Some(&false)
+                && !self.is_left_behind(id)
         });
         members
     }
@@ -362,6 +375,7 @@ impl ClusterState {
     /// loses power before it has new files, then a former member has them.
     pub(super) fn must_hear_all(&self) -> bool {
         matches!(&self.lossless.primary.phase, Phase::Unfit(unfit) if self.lossless.progress.is_fsynced
+            && !self.has_waited_enough()
             && !self.is_complete_in(&unfit.latest)
             && self.possibly_complete(unfit).is_empty())
     }

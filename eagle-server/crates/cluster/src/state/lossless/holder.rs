@@ -36,7 +36,7 @@ pub(super) struct Holder {
     pub named: BTreeSet<NodeId>,
     pub replicas: BTreeMap<NodeId, Replica>,
     /// When slots last were moving.
-    moved_ms: Option<u64>,
+    pub moved_ms: Option<u64>,
     /// Since when a member is late, and has not been dropped.
     pub late_ms: Option<u64>,
     pub outage: Outage,
@@ -143,7 +143,7 @@ impl ClusterState {
         self.lossless.primary.phase = Phase::Holding(Box::new(holder));
     }
 
-    fn propose_record(&mut self, holder: &mut Holder, mut record: Record) {
+    pub(super) fn propose_record(&mut self, holder: &mut Holder, mut record: Record) {
         record.serial = holder.latest.serial + 1;
         if cfg!(debug_assertions) {
             self.check_proposal(holder, &record);
@@ -168,7 +168,8 @@ impl ClusterState {
             Some(self.my_id()),
             "rule 4: the term is this node's"
         );
-        for id in record.members.difference(&before.members) {
+        let added = record.members.difference(&before.members);
+        for id in added.filter(|id| **id != self.my_id()) {
             assert!(
                 self.has_caught_up(id, &holder.replicas[id]),
                 "rule 3: a new member is awaited, and has all earlier writes"
@@ -239,6 +240,8 @@ impl ClusterState {
         self.note_later_term(promised.unwrap_or_default());
         self.with_holder(|state, holder| {
             state.commit(holder);
+            state.start_in_term(holder);
+            state.commit(holder);
             if holder.committed.is_some() && state.is_lossless() {
                 let wanted = state.wanted_record(holder);
                 if wanted != holder.latest {
@@ -265,11 +268,13 @@ impl ClusterState {
         holder.named.clone_from(&holder.latest.members);
         holder.named.remove(&self.my_id());
         self.lossless.primary.is_forced = false;
+        self.lossless.automatic.replaces_keepers = false;
         if before.is_none() {
             self.send_probes(holder);
         }
         if before.is_none_or(|before| before.members != holder.latest.members) {
             let (level, text) = match (holder.latest.members.len(), ids_text(&holder.named, ", ")) {
+                (0, _) if self.is_starting() => return,
                 (0, _) => (LogLevel::Notice, "turned off for this shard".to_owned()),
                 (1, _) => (
                     LogLevel::Warning,
@@ -298,6 +303,7 @@ impl ClusterState {
             record.members = punctual;
             holder.late_ms = None;
         }
+        record.is_automatic &= !self.lossless.settings.is_on;
         if !self.moves().is_empty() {
             holder.moved_ms = Some(self.now_ms);
         }
@@ -334,6 +340,9 @@ impl ClusterState {
         holder
             .replicas
             .retain(|id, _| known.contains(id) || holder.named.contains(id));
+        if known.iter().any(|id| !holder.replicas.contains_key(id)) {
+            self.send_stores(holder);
+        }
         for id in known {
             holder.replicas.entry(id).or_default();
         }
@@ -358,6 +367,7 @@ impl ClusterState {
             }
             replica.joining = match replica.joining {
                 _ if holder.latest.members.contains(id) || self.is_late(replica) => Joining::No,
+                _ if self.is_exempt(id) => Joining::No,
                 Joining::No if replica.steady_targets >= STEADY_TARGETS => Joining::Announced,
                 // The offset was read after the last verdict had reached the gate.
                 Joining::Announced => Joining::Needs(head),

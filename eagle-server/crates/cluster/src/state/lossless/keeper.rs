@@ -222,17 +222,18 @@ impl ClusterState {
         })
     }
 
-    /// Why a replica must not be elected. `force`: in a manual failover.
+    /// Why a replica must not be elected. `force`: in a manual failover. `accepts_loss`: the replica does not rely on having all writes.
     pub(in crate::state) fn lossless_refusal(
         &self,
         candidate: NodeKey,
         force: bool,
+        accepts_loss: bool,
     ) -> Option<&'static str> {
         if self.is_replaced_already(candidate) {
             return Some("another node has replaced its primary");
         }
         let record = self.record_for(candidate)?;
-        if !self.is_electable(candidate) {
+        if !self.is_electable(candidate) && !(record.is_automatic && accepts_loss) {
             return Some("it is not a synchronous replica, and may lack acknowledged writes");
         }
         let primary = self.node(self.node(candidate).primary?);

@@ -183,8 +183,9 @@ impl ClusterState {
             && lateness.idle_ticks * TICK_MS < self.config.node_timeout_ms
     }
 
-    /// Removes the members that are late or gone, as far as `min-replicas-to-write` allows.
+    /// Removes the members that are late, gone or exempt, as far as `min-replicas-to-write` allows.
     pub(super) fn remove_late(&self, holder: &Holder, members: &mut BTreeSet<NodeId>) {
+        members.retain(|id| *id == self.my_id() || !self.is_exempt(id));
         let lateness = |id: &NodeId| holder.replicas.get(id).map(|replica| &replica.lateness);
         let is_blamed = |id| {
             lateness(id)
@@ -209,9 +210,9 @@ impl ClusterState {
             || late
                 .last()
                 .is_some_and(|id| self.is_worth_waiting_for(holder, id));
-        let spare = members
-            .len()
-            .saturating_sub(1 + self.lossless.settings.replicas_min.max(keeps_one.into()));
+        // In the automatic mode, the directive refuses only writes, as in Redis.
+        let replicas_min = usize::from(!self.is_automatic()) * self.lossless.settings.replicas_min;
+        let spare = (members.len()).saturating_sub(1 + replicas_min.max(keeps_one.into()));
         for id in late.iter().take(spare) {
             members.remove(id);
         }

@@ -22,11 +22,14 @@ pub(super) struct ReplicaState {
     pub goal: Option<(Term, u64)>,
     /// True if this replica currently announces in its bus messages that it receives its primary's replication stream.
     pub shows_link: bool,
+    /// The last handshake with the primary has named no term.
+    pub has_plain_link: bool,
 }
 
 impl ClusterState {
     /// On a replica: its primary offers the stream in this term, or without lossless failover. Returns whether to take it.
     pub fn accept_stream(&mut self, term: Option<Term>) -> bool {
+        self.lossless.replica.has_plain_link = term.is_none();
         let Some(term) = term else {
             // The primary does not use lossless failover, so turn it off on this replica too. Skip that if this node was promoted during
             // the handshake, because it will then not replicate from that primary.
@@ -39,11 +42,19 @@ impl ClusterState {
         self.follow_term(term)
     }
 
-    /// Whether this replica receives the stream of a lossless primary, and is not synchronous.
+    /// Whether this replica must connect again, because its primary has turned lossless failover on since their handshake.
+    pub fn needs_new_link(&self) -> bool {
+        self.me().is_replica()
+            && self.lossless.member.is_on_in_shard
+            && self.lossless.replica.has_plain_link
+    }
+
+    /// Whether this replica receives the stream of a lossless primary, and is not synchronous yet.
     pub fn is_catching_up(&self) -> bool {
         self.is_lossless()
             && self.lossless.progress.linked_in.is_some()
             && !self.is_complete_member()
+            && !self.is_exempt(&self.my_id())
     }
 
     /// Saves the term of this replica's primary, unless it knows a later one (rule 6). Returns whether it has.
@@ -60,9 +71,14 @@ impl ClusterState {
     }
 
     pub(super) fn on_probe(&mut self, sender: NodeKey, header: &Header, term: Term, sent_ms: u64) {
-        // Ignore the primary's request for a lease (*probe*) if lossless failover is off on this node. Only the handshake of the
-        // replication link may turn it on, because the probe may have been sent before that link was opened.
-        if !self.is_lossless() || self.me().primary != Some(sender) || !self.follow_term(term) {
+        // Ignore the primary's request for a lease (*probe*) if lossless failover is off on this node, because the probe may have been sent
+        // before the replication link was opened. The automatic mode does begin with a probe. This replica then connects again, and that
+        // handshake corrects an outdated probe.
+        let begins = (self.own_record()).is_some_and(|it| it.is_automatic && it.term == term);
+        if !(self.is_lossless() || begins)
+            || self.me().primary != Some(sender)
+            || !self.follow_term(term)
+        {
             return;
         }
         self.lossless.replica.granted = Some((term, self.lossless.progress.clock_ms));
@@ -136,7 +152,7 @@ impl ClusterState {
                 .own_record()
                 .is_some_and(|record| !record.members.is_empty());
         let is_allowed = || {
-            self.lossless_refusal(self.myself, self.takes_over())
+            self.lossless_refusal(self.myself, self.takes_over(), false)
                 .is_none()
         };
         is_on.then(|| self.is_complete() && is_allowed())
@@ -184,6 +200,7 @@ impl ClusterState {
         match self.is_complete_member() && self.latest_record().is_some_and(is_member) {
             true if has_contact => "synchronous",
             true => "unconfirmed",
+            false if self.is_exempt(&self.my_id()) => "exempt",
             false => "asynchronous",
         }
     }

@@ -60,16 +60,17 @@ impl ClusterState {
                 "forgotten" => {
                     self.lossless.peer.forgotten = parse_ids(value).ok_or("malformed forgotten")?;
                 }
-                "records" => {
-                    let kept = value.split(',').map(Kept::parse);
-                    self.lossless.keeper.kept =
-                        kept.collect::<Option<_>>().ok_or("malformed records")?;
+                "records" | "automatic" => {
+                    for text in value.split(',') {
+                        let (shard, kept) = Kept::parse(text).ok_or("malformed records")?;
+                        self.lossless.keeper.kept.insert(shard, kept);
+                    }
                 }
                 "successor" => {
                     let id = NodeId::parse(value.as_bytes()).ok_or("malformed successor")?;
                     self.lossless.primary.successor = Some(Successor::new(id));
                 }
-                "lossless" => self.lossless.member.is_on_in_shard = true,
+                "lossless" | "synchronous" => self.lossless.member.is_on_in_shard = true,
                 "seats" => {
                     for id in parse_ids(value).ok_or("malformed seats")? {
                         if let Some(key) = self.lookup(&id) {
@@ -135,10 +136,15 @@ impl ClusterState {
             let ids = ids_text(self.lossless.peer.forgotten.iter().take(NODES_MAX), "+");
             put("forgotten", ids);
         }
-        let kept = self.lossless.keeper.kept.iter();
-        let records = Vec::from_iter(kept.map(|(shard, kept)| kept.text(shard)));
-        if !records.is_empty() {
-            put("records", records.join(","));
+        // The automatic mode has variables of its own. Release 0.6.0 skips them, so a node can go back to it.
+        for (name, is_automatic) in [("records", false), ("automatic", true)] {
+            let has_mode =
+                |kept: &Kept| kept.record.iter().any(|it| it.is_automatic) == is_automatic;
+            let kept = (self.lossless.keeper.kept.iter()).filter(|(_, kept)| has_mode(kept));
+            let records = Vec::from_iter(kept.map(|(shard, kept)| kept.text(shard)));
+            if !records.is_empty() {
+                put(name, records.join(","));
+            }
         }
         if let Some(successor) = &self.lossless.primary.successor {
             put("successor", successor.id.to_string());
@@ -148,7 +154,12 @@ impl ClusterState {
             put("witnesses", witnesses);
         }
         if self.lossless.member.is_on_in_shard {
-            put("lossless", "1".to_owned());
+            let name = if self.is_automatic() {
+                "synchronous"
+            } else {
+                "lossless"
+            };
+            put(name, "1".to_owned());
         }
         let willing = self.nodes.values().filter(|node| node.offers_to_vote);
         let seats = ids_text(willing.map(|node| &node.id).take(NODES_MAX), "+");

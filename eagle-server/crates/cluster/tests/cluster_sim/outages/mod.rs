@@ -11,6 +11,7 @@
 //! 5. A node saves a copy only if it has a write that the shard lacks. With lossless failover, it saves none unless an acknowledged write
 //!    is lost, or the shard has resumed after a loss while the node was away.
 
+pub mod automatic;
 pub mod blocked;
 pub mod short;
 pub mod slow_copies;
@@ -48,6 +49,8 @@ enum Mishap {
 struct Run {
     world: World,
     is_lossless: bool,
+    /// The nodes have the default, `cluster-lossless auto`.
+    is_automatic: bool,
     /// Whether a client writes that lossless failover does not cover.
     has_uncovered_client: bool,
     files: Files,
@@ -120,6 +123,7 @@ impl Run {
         Run {
             world,
             is_lossless,
+            is_automatic: false,
             // Not drawn, so that the seeds of `rare_outages_end_with_the_best_copy_too` keep their histories.
             has_uncovered_client: is_lossless && seed % 6 == 5,
             files,

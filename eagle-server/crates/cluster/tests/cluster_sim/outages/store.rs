@@ -228,7 +228,7 @@ impl Run {
         let has_kept = self.stores.iter().any(|store| store.has_kept_without_doubt);
         if served.filter(is_acknowledged).count() < all {
             self.count("run with lost writes");
-            if self.is_lossless && self.files == Files::Always {
+            if self.is_lossless && !self.is_automatic && self.files == Files::Always {
                 self.fail("an acknowledged write is lost, although each was fsynced".to_owned());
             }
         } else if has_kept && self.is_lossless {
@@ -409,6 +409,7 @@ impl Run {
         if primary != Some(from)
             || self.world.hosts[from].life != link.primary_life
             || link.is_closed.load(Relaxed)
+            || self.running(host).is_some_and(ClusterState::needs_new_link)
         {
             self.gate(host).set_linked(None);
             return gate.unlink(link.number);
@@ -442,7 +443,7 @@ impl Run {
 
     fn connect(&mut self, host: HostIndex, primary: HostIndex) -> Option<Link> {
         let (known, id) = (self.running(host)?.known_term(), self.world.hosts[host].id);
-        let term = match self.is_lossless {
+        let term = match self.gate(primary).is_on() {
             true => Some(
                 self.world
                     .with(primary, |state, _| state.admit_replica(known))??,
