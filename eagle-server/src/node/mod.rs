@@ -117,6 +117,7 @@ impl Node {
             || self.config.load().memory.import_mode
             || self.is_standby()
             || self.keyspace.disk().lacks_room()
+            || self.files.append_log.durable.is_stuck()
     }
 
     /// Whether `view` has locked a slot that a move has paused. Its expired keys must stay: the target has them already, and would raise

@@ -21,6 +21,7 @@ mod outbox;
 mod pause;
 mod registry;
 mod rights;
+mod shown;
 mod subscriptions;
 mod turns;
 mod unread;
@@ -53,6 +54,7 @@ pub use registry::{
     Alert, ClientFilter, ClientInfo, ClientKind, OUTPUT_BYTES_FREE, Registry, WaitEnd,
 };
 pub(crate) use rights::Rights;
+pub(crate) use shown::Shown;
 pub use subscriptions::{EventScope, Topics};
 pub(crate) use turns::Turns;
 pub use watch::{WatchTable, Watched};
@@ -189,6 +191,8 @@ pub struct Session {
     pub(crate) lossless: Option<bool>,
     /// Set if the replies that are being built must wait for lossless failover.
     pub(crate) ticket: Cell<Option<Ticket>>,
+    /// What the replies that are being built may show.
+    pub(crate) shown: Shown,
     /// The node ID that a replica has given with REPLCONF, and the term that it was told.
     pub(crate) replica_term: Option<Box<(NodeId, Term)>>,
     /// The session runs one part of a client's command, so the reply does not go to the client.
@@ -280,6 +284,7 @@ impl Session {
             loan: Loan::Refused,
             lossless: None,
             ticket: Cell::new(None),
+            shown: Shown::default(),
             replica_term: None,
             redacted: SmallVec::new(),
             held_secrets: false,

@@ -549,7 +549,7 @@ fn with_appendfsync_always_every_reply_waits_for_the_file() {
                 way == Way::Pipeline && case.name.starts_with('b') && case.name.contains("pop");
             let _ = client.pipeline(&case.requests[if is_repeated_wait { 2 } else { 0 }..]);
             let at_reply = bytes();
-            direct.call(&["EXISTS", GATED_TAG]).assert_no_error();
+            direct.call(&["DBSIZE"]).assert_no_error();
             assert_eq!(at_reply, bytes(), "at {entrance}: {:?}", case.requests);
             written += usize::from(at_reply > before);
         }
@@ -565,7 +565,7 @@ fn with_appendfsync_always_every_reply_waits_for_the_file() {
         assert_eq!(client.receive().unwrap().error(), None);
         let at_reply = bytes();
         feeder.receive().unwrap().assert_no_error();
-        feeder.call(&["EXISTS", GATED_TAG]).assert_no_error();
+        feeder.call(&["DBSIZE"]).assert_no_error();
         assert_eq!(at_reply, bytes(), "{name}");
     });
 }

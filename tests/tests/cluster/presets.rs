@@ -45,7 +45,7 @@ fn a_preset_changes_only_defaults() {
         ),
         (
             "preset durable\nrequirepass word",
-            "dialect=redis-8.8 appendonly=yes appendfsync=everysec masterauth=word cluster-enabled=no cluster-lossless=no",
+            "dialect=redis-8.8 appendonly=yes appendfsync=always masterauth=word cluster-enabled=no cluster-lossless=auto",
         ),
         (
             "preset durable\nrequirepass word\ncluster-form 1 2 127.0.0.1",

@@ -8,7 +8,6 @@ use std::time::Duration;
 use eagledb_tests::disk::Disk;
 use eagledb_tests::server::check_pool;
 use eagledb_tests::{Launch, Server, skip};
-use tempfile::TempDir;
 
 #[test]
 fn a_pool_on_a_full_disk_refuses_writes_and_keeps_everything() {
@@ -116,53 +115,6 @@ fn a_pool_on_a_full_btrfs_goes_on() {
         server.kill9();
         check_pool(&pool);
         server.start();
-    }
-}
-
-/// With `appendfsync always`, a server that cannot write ends, like redis-server, because it can no longer keep its
-/// promise.
-#[test]
-fn a_full_disk_ends_a_server_that_always_syncs() {
-    let Some(disk) = Disk::mount("4m") else {
-        return;
-    };
-    let pools = TempDir::new().expect("the temporary directory is writable");
-    let pool = |name: &str| pools.path().join(name).display().to_string();
-    let mut server = Launch::eagledb()
-        .option("dir", &disk.dir().display().to_string())
-        .option("pool-path", &pool("first"))
-        .option("appendonly", "yes")
-        .option("appendfsync", "always")
-        .start();
-    fs::write(disk.path("filling"), vec![b'x'; 3 << 20]).expect("there is room");
-    let mut client = server.client();
-    let value = |key: usize| format!("{key}.").repeat(300);
-    let mut stored = 0;
-    while let Ok(reply) = client.try_call(&["SET", &stored.to_string(), &value(stored)]) {
-        assert_eq!(reply.error(), None);
-        stored += 1;
-        assert!(stored < 10_000, "the disk is never full");
-    }
-    assert_eq!(server.wait_exit().code(), Some(1));
-    let log = server.log();
-    for line in [
-        "Error writing to the AOF file: No space left on device",
-        "Can't recover from AOF write error when the AOF fsync policy is 'always'. Exiting...",
-    ] {
-        assert!(log.contains(line), "{log}");
-    }
-    assert!(stored > 100, "{stored}");
-    disk.empty();
-    // Once from the pool, and once only from the append-only files.
-    for name in ["first", "second"] {
-        server.set_option("pool-path", &pool(name));
-        server.start();
-        let mut client = server.client();
-        for key in 0..stored {
-            let found = client.call(&["GET", &key.to_string()]).text();
-            assert_eq!(found, value(key));
-        }
-        server.kill9();
     }
 }
 

@@ -101,6 +101,7 @@ mod sketches;
 mod snapshots;
 mod standby;
 mod standby_guards;
+mod synced_writes;
 mod time_series;
 mod tls_replication;
 mod unclean_pools;

@@ -8,6 +8,7 @@ pub(super) mod interest;
 pub(super) mod journal;
 pub(super) mod key_cycle;
 pub(super) mod key_dues;
+mod last_writes;
 mod layout;
 mod locking;
 pub(super) mod paged;
@@ -43,6 +44,7 @@ pub(super) use arrays::counts;
 use hidden::HiddenSlots;
 use interest::Interest;
 use key_cycle::KeyCycle;
+use last_writes::LastWrites;
 pub(super) use settings::FreshClock;
 pub use settings::Settings;
 use snapshots::SnapshotRun;
@@ -82,6 +84,7 @@ pub struct Keyspace {
     slots: Slots,
     totals: Box<[Totals]>,
     uncounted: UncountedCommits,
+    pub(super) last_writes: LastWrites,
     /// For staged databases; never read.
     staged_totals: Totals,
     settings: Settings,
@@ -144,6 +147,7 @@ impl Keyspace {
             slots: Slots::new(),
             totals: (0..DATABASES_MAX).map(|_| Totals::new()).collect(),
             uncounted: UncountedCommits::new(),
+            last_writes: LastWrites::default(),
             staged_totals: Totals::new(),
             settings: Settings::default(),
             density: Default::default(),

@@ -149,6 +149,10 @@ impl Holder for Section<'_> {
         self.locks.borrow().all()
     }
 
+    fn for_each_slot(&self, visit: &dyn Fn(u16)) {
+        self.locks.borrow().for_each_slot(visit);
+    }
+
     fn close(&self) {
         if !self.is_closed.replace(true) {
             let uncounted = self.all_uncounted.begin(self.number);

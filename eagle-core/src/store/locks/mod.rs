@@ -158,6 +158,20 @@ impl<'a> Locks<'a> {
         }
     }
 
+    /// Calls `visit` with each locked slot.
+    pub(super) fn for_each_slot(&self, visit: &dyn Fn(u16)) {
+        match &self.held {
+            Held::None => {}
+            Held::Lent(only)
+            | Held::One(only, _)
+            | Held::Reading(only, _)
+            | Held::Shared(only, _) => visit(*only),
+            Held::Section(lent) => lent.holder.for_each_slot(visit),
+            Held::Some(_) | Held::Grown(_) | Held::Group(_) => self.listed().for_each(visit),
+            Held::All { .. } => (0..SLOTS as u16).for_each(visit),
+        }
+    }
+
     /// The slots, if the locks are kept in a list.
     fn listed(&self) -> impl ExactSizeIterator<Item = u16> {
         let locks = match &self.held {
@@ -291,6 +305,9 @@ impl<'a> Locks<'a> {
 pub(super) trait Holder {
     fn covers(&self, slot: u16) -> bool;
     fn covers_all(&self) -> bool;
+
+    /// See [`Locks::for_each_slot`].
+    fn for_each_slot(&self, visit: &dyn Fn(u16));
     /// Keeps lock-free readers out until the section ends.
     fn close(&self);
     /// Locks one more slot, or all if it is `None`, without waiting.

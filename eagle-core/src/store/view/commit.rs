@@ -68,7 +68,10 @@ impl<'a> View<'a> {
                     self.locks.begin_change();
                 }
                 match record {
-                    Some(record) => ring_head = tx.commit_logged_in_place(record),
+                    Some(record) => {
+                        let commit = || tx.commit_logged_in_place(record);
+                        ring_head = self.keyspace.last_writes.around(&self.locks, commit);
+                    }
                     None => tx.commit_in_place(),
                 }
                 *pending = Pending::NONE;

@@ -4,7 +4,7 @@
 //! merged with the replies of other nodes, or as the answer to a blocking command.
 
 use crate::node::Thread;
-use crate::session::{ClientInfo, Routing, Session};
+use crate::session::{ClientInfo, Routing, Session, Shown};
 use eagle_acl::Identity;
 use eagle_base::config::topic::lossless::LosslessMode;
 use eagle_cluster::lossless::Ticket;
@@ -39,6 +39,7 @@ pub(in crate::command) struct Confirmation {
     thread: Rc<Thread>,
     client: Arc<ClientInfo>,
     ticket: Option<Ticket>,
+    shown: Shown,
 }
 
 impl Confirmation {
@@ -51,28 +52,31 @@ impl Confirmation {
             thread: thread.clone(),
             client: client.clone(),
             ticket,
+            shown: Shown::ALL,
         }
     }
 
     /// For the request that has just run in `session`.
     pub fn of(thread: &Rc<Thread>, session: &Session) -> Confirmation {
-        Confirmation::new(thread, &session.info, session.ticket.get())
+        Confirmation {
+            shown: session.shown,
+            ..Confirmation::new(thread, &session.info, session.ticket.get())
+        }
     }
 
-    /// Call it when the reply is made. Completes when the reply may be sent. If the reply may show writes that will be undone,
-    /// closes the connection and never completes: the next reply must not take its place.
+    /// Call it when the reply is made. Completes when the reply may be sent. If the reply may show writes that will be undone, or that a
+    /// stuck disk lacks, closes the connection and never completes: the next reply must not take its place.
     pub async fn given(self) {
-        let position = self.thread.node.keyspace.ring_head();
+        let node = &self.thread.node;
+        let position = self.shown.position(node);
+        let mut is_given = true;
         if let Some(ticket) = self.ticket {
             self.thread.send_stream();
-            if !self.thread.lossless.confirmed(ticket, position).await {
-                self.client.kill();
-                std::future::pending::<()>().await;
-            }
+            is_given = self.thread.lossless.confirmed(ticket, position).await;
         }
-        let durable = &self.thread.node.files.append_log.durable;
-        if durable.is_awaited() {
-            durable.until(position).await;
+        if !is_given || !node.files.append_log.durable.confirmed(position).await {
+            self.client.kill();
+            std::future::pending::<()>().await;
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Calling the handler of a command, with its statistics, MONITOR, its effects, and undoing it if it fails. All
 //! commands come here, including those of transactions and scripts.
 
-use super::full_pool;
+use super::{full_pool, shown};
 use crate::command::notify::account::account_slow;
 use crate::command::request::Request;
 use crate::command::request::args::Args;
@@ -192,6 +192,9 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, start: Start<'_>) -> Flow
         undo(cx, &before);
         cx.stream.put_off();
         return Flow::Done;
+    }
+    if cx.node.keyspace.notes_last_writes() {
+        outcome = shown::note(cx, request, before.reply, outcome);
     }
     let flow = outcome.unwrap_or_else(|error| fail(cx, entry, &before, error));
     if counts_use {

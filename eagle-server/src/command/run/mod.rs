@@ -25,5 +25,6 @@ pub(in crate::command) mod script_time;
 mod section;
 pub(in crate::command) mod series;
 pub(in crate::command) mod serve;
+mod shown;
 pub(in crate::command) mod transaction;
 pub(in crate::command) mod turn;

@@ -418,6 +418,11 @@ pub(in crate::command) fn file_failure(node: &Node, config: &Config) -> Option<C
     {
         return Some(errors::SNAPSHOTS_FAIL);
     }
+    log_failure(node)
+}
+
+/// The error for a command while the append-only file fails.
+pub(in crate::command) fn log_failure(node: &Node) -> Option<CommandError> {
     let error = node.files.append_log.failure()?;
     Some(CommandError::owned(format!(
         "MISCONF Errors writing to the AOF file: {error}"

@@ -1,16 +1,26 @@
-//! Holds a connection's replies until lossless failover has confirmed them.
+//! Holds a connection's replies until the disk has their data (`appendfsync always`), and lossless failover has confirmed them.
 
 use crate::net::connection::state::Connection;
+use crate::session::Shown;
 use bytes::Bytes;
 use eagle_base::clock::steady_ms;
-use eagle_cluster::lossless::Confirmation;
+use eagle_cluster::lossless::{Confirmation, Ticket};
 
 impl Connection {
+    /// The stream position that the replies in `out` must wait for.
+    #[inline]
+    pub(in crate::net) fn shown_position(&self) -> u64 {
+        let shown = self.session.shown;
+        shown.position_of_buffer(&self.thread.node, self.out.len())
+    }
+
     /// Moves the replies that were built to the queue.
     #[inline]
     pub(in crate::net) fn queue_replies(&mut self) {
-        if self.session.ticket.get().is_some() && !self.out.is_empty() {
-            self.await_confirmation();
+        let ticket = self.session.ticket.get();
+        if (ticket.is_some() || self.replies.wait_for_disk()) && !self.out.is_empty() {
+            self.await_confirmation(ticket, self.shown_position());
+            self.session.shown.clear();
         }
         self.replies.push(&mut self.out);
     }
@@ -20,25 +30,45 @@ impl Connection {
         self.queue_replies();
         // An error shows no data. It may be the redirection after a failover.
         if !reply.starts_with(b"-") {
-            self.await_confirmation();
+            let shown = match std::mem::take(&mut self.session.shown.is_late_data) {
+                true => Shown::ALL,
+                false => Shown::default(),
+            };
+            self.await_confirmation(self.session.ticket.get(), shown.position(&self.thread.node));
         }
         self.replies.push_message(reply);
     }
 
-    /// Makes the replies that are queued next wait. If they are never confirmed, the connection is closed: the client must not
-    /// learn that a write has succeeded, and nobody knows that it has failed.
+    /// Queues the answer to a blocking command. The node that has served the client has confirmed it for lossless failover.
+    pub(in crate::net) fn queue_answer(&mut self, answer: Bytes) {
+        self.queue_replies();
+        if !answer.starts_with(b"-") {
+            self.await_confirmation(None, Shown::ALL.position(&self.thread.node));
+        }
+        self.replies.push_message(answer);
+    }
+
+    /// Makes the replies that are queued next wait for the stream up to `position`. If they are never confirmed, the connection is closed:
+    /// the client must not learn that a write has succeeded, and nobody knows that it has failed.
     #[inline(never)]
-    fn await_confirmation(&mut self) {
-        let Some(ticket) = self.session.ticket.get() else {
-            return;
-        };
-        let (gate, position) = (&self.thread.lossless, self.thread.node.keyspace.ring_head());
-        if gate.confirm(ticket, position, steady_ms) == Confirmation::Given {
+    fn await_confirmation(&mut self, ticket: Option<Ticket>, position: u64) {
+        let (gate, durable) = (
+            &self.thread.lossless,
+            &self.thread.node.files.append_log.durable,
+        );
+        let ticket =
+            ticket.filter(|it| gate.confirm(*it, position, steady_ms) != Confirmation::Given);
+        if ticket.is_none() && !durable.holds(position) {
             return;
         }
         let (gate, client) = (gate.clone(), self.session.info.clone());
+        let on_disk = durable.confirmed(position);
         self.replies.push_pending(Box::pin(async move {
-            if !gate.confirmed(ticket, position).await {
+            let is_at_replicas = match ticket {
+                Some(ticket) => gate.confirmed(ticket, position).await,
+                None => true,
+            };
+            if !is_at_replicas || !on_disk.await {
                 client.kill();
                 std::future::pending::<()>().await;
             }

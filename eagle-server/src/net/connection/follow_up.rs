@@ -171,9 +171,7 @@ impl Connection {
             self.refuse_query();
         }
         self.note_answer(&answer);
-        // The node that has served the client has confirmed the answer.
-        self.queue_replies();
-        self.replies.push_message(answer.reply.into());
+        self.queue_answer(answer.reply.into());
         Next::Turn
     }
 

@@ -150,12 +150,11 @@ impl Idle {
         let position = self.held_for - u64::from(ticket.is_some());
         let confirmation =
             ticket.map(|ticket| thread.lossless.confirm(ticket, position, steady_ms));
-        if confirmation == Some(Confirmation::Void) {
+        let awaits_disk = durable.holds(position);
+        if confirmation == Some(Confirmation::Void) || awaits_disk && durable.is_stuck() {
             self.out.clear();
             self.session.info.kill();
-        } else if confirmation == Some(Confirmation::Pending)
-            || durable.is_awaited() && !durable.has(position)
-        {
+        } else if confirmation == Some(Confirmation::Pending) || awaits_disk {
             return Some(position);
         }
         self.held_for = 0;

@@ -39,12 +39,13 @@ impl Connection {
 
     /// Returns true if a new reply need not wait for an earlier reply, for the disk, or for the synchronous replicas.
     fn may_send_now(&self) -> bool {
-        let (gate, position) = (&self.thread.lossless, self.thread.node.keyspace.ring_head());
+        let (gate, node) = (&self.thread.lossless, &self.thread.node);
+        let position = self.session.shown.position(node);
         let is_confirmed =
             |ticket| gate.confirm(ticket, position, steady_ms) == Confirmation::Given;
         self.replies.is_empty()
             && self.held_for == 0
-            && (!self.replies.wait_for_disk() || self.replies.awaited_position() == 0)
+            && !node.files.append_log.durable.holds(position)
             && self.session.ticket.get().is_none_or(is_confirmed)
             && !self.session.info.is_killed()
     }

@@ -43,6 +43,7 @@ impl Connection {
         }
         if self.out.is_empty() {
             self.session.ticket.set(None);
+            self.session.shown.clear();
         }
         self.note_sizes();
         let mut done = 0;

@@ -31,11 +31,11 @@ enum Segment {
     Pending(Pending),
 }
 
-/// Holds replies back until all changes they could reveal are on disk.
+/// Holds messages back until all changes they could reveal are on disk.
 struct Gate {
     durable: Arc<Durable>,
     keyspace: Arc<Keyspace>,
-    /// The position in the replication stream that the last replies wait for.
+    /// The position in the replication stream that the last messages wait for.
     held_for: u64,
 }
 
@@ -52,7 +52,7 @@ pub struct Replies {
 }
 
 impl Replies {
-    /// Replies for a client of this node. Only replies created this way wait for the disk.
+    /// Replies for a client of this node. Only for these do messages wait for the disk.
     pub fn of(node: &Node) -> Replies {
         Replies {
             gate: Some(Gate {
@@ -72,22 +72,7 @@ impl Replies {
             .is_some_and(|gate| gate.durable.is_awaited())
     }
 
-    /// The stream position that must be on disk before a reply made now may be sent: the end of the replication stream,
-    /// or 0 if that is on disk already.
-    pub fn awaited_position(&self) -> u64 {
-        let Some(gate) = &self.gate else {
-            return 0;
-        };
-        let position = gate.keyspace.ring_head();
-        if gate.durable.has(position) {
-            0
-        } else {
-            position
-        }
-    }
-
-    /// Makes the replies that are appended next wait until the disk has everything in the replication stream so far.
-    /// That includes changes by other clients, since a reply may reveal them too.
+    /// Makes the message that is appended next wait until the disk has everything in the replication stream so far, or is stuck.
     #[inline(never)]
     fn hold(&mut self) {
         let Some(gate) = &mut self.gate else {
@@ -95,13 +80,13 @@ impl Replies {
         };
         let position = gate.keyspace.ring_head();
         let is_held = gate.held_for == position && !self.queue.is_empty();
-        if is_held || gate.durable.has(position) {
+        if is_held || gate.durable.has(position) || gate.durable.is_stuck() {
             return;
         }
         gate.held_for = position;
-        let until = gate.durable.until(position);
+        let on_disk = gate.durable.confirmed(position);
         self.push_pending(Box::pin(async {
-            until.await;
+            on_disk.await;
             Bytes::new()
         }));
     }
@@ -110,9 +95,6 @@ impl Replies {
     pub fn push(&mut self, out: &mut Writer) {
         if out.is_empty() {
             return;
-        }
-        if self.wait_for_disk() {
-            self.hold();
         }
         if self.queue.is_empty() && out.len() < LONG_BYTES_MIN {
             self.ready.extend_from_slice(out.as_bytes());

@@ -114,6 +114,13 @@ impl Connection {
         // Replies leave together, so the ticket of earlier ones that are still here counts.
         let earlier = self.session.ticket.get().filter(|_| !self.out.is_empty());
         self.session.ticket.set(earlier.or(ticket));
+        let shows_data = !answer.reply.starts_with(b"-");
+        if self.out.is_empty() {
+            self.session.shown.clear();
+        }
+        self.session
+            .shown
+            .add(if shows_data { u64::MAX } else { 0 });
         self.note_answer(&answer);
         // The answer was built within the client's output limit.
         self.out.set_bytes_max(usize::MAX);
@@ -303,9 +310,14 @@ impl Connection {
         }
         if self.session.ticket.get().is_some() && !self.out.is_empty() {
             // One more than the position, which may be 0: the reply also waits for a lease.
-            self.held_for = self.thread.node.keyspace.ring_head().saturating_add(1);
+            self.held_for = self.shown_position().saturating_add(1);
         } else if self.replies.wait_for_disk() && !self.out.is_empty() {
-            self.held_for = self.replies.awaited_position();
+            let (position, log) = (self.shown_position(), &self.thread.node.files.append_log);
+            self.held_for = if log.durable.has(position) {
+                0
+            } else {
+                position
+            };
         }
         self.note_sizes();
         self.count_memory();

@@ -5,6 +5,7 @@ use crate::net::connection::idle::Detached;
 use crate::net::workers::group::Place;
 use crate::net::workers::reactor::Reactor;
 use eagle_core::process::{MESSAGES_MAX, Sender};
+use futures_util::FutureExt;
 use std::cell::RefCell;
 use std::hint::cold_path;
 use std::io;
@@ -62,16 +63,18 @@ impl Reactor {
             }
             // Replies that are held from here on have missed no change of the gate.
             let changed = gate.changed.notified();
-            group.release(|position| !durable.is_awaited() || durable.has(position));
+            group.release(|position| !durable.holds(position) || durable.is_stuck());
             self.send_replies();
             let Some(first) = group.first_held() else {
                 continue;
             };
-            // Check after calling `until`: its future would never complete if replies had stopped waiting before the call.
-            let reached = durable.until(first);
-            let awaits_disk = durable.is_awaited() && !durable.has(first);
-            if awaits_disk {
-                reached.await;
+            if durable.holds(first) {
+                // Forget the replies that were held so far. A later one may wait for an earlier position, as a read may.
+                let _ = self.sending.is_holding.notified().now_or_never();
+                tokio::select! {
+                    _ = durable.confirmed(first) => {}
+                    () = self.sending.is_holding.notified() => {}
+                }
             } else if gate.is_on() && !durable.is_awaited() {
                 changed.await;
             } else if gate.is_on() {

@@ -141,3 +141,27 @@ fn a_rewrite_mends_only_what_failed_before_it() {
     wait(&node, "its end", || !log.is_failing());
     log.stop();
 }
+
+/// With `appendfsync always`, a failed sync confirms nothing. Only a new base does.
+#[test]
+fn a_write_whose_sync_has_failed_counts_only_with_the_next_base() {
+    let dir = folder();
+    let record = Record::begin(dir.path());
+    let node = start(dir.path(), None, Fsync::Always).unwrap();
+    let durable = &node.files.append_log.durable;
+    let mut client = Client::new(&node);
+    record.fail(Some(Fault::Syncs(Errno::IO)));
+    set_key(&mut client, b"1").unwrap();
+    let position = node.keyspace.ring_head();
+    wait(&node, "a failed rewrite", || {
+        node.files.append_log.figures().past.has_failed
+    });
+    assert!(durable.is_stuck() && durable.holds(position));
+    assert!(set_key(&mut client, b"2").is_err());
+    assert!(matches!(client.call(&[b"GET", b"key"]), Reply::Error(_)));
+    record.fail(None);
+    wait(&node, "the base", || durable.has(position));
+    assert!(!durable.is_stuck());
+    assert_eq!(client.call(&[b"GET", b"key"]), Reply::Bulk(b"1".to_vec()));
+    node.files.append_log.stop();
+}

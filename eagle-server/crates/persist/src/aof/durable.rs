@@ -1,8 +1,8 @@
 //! How much of the replication stream is on disk, and the replies that wait for that.
 //!
-//! With `appendfsync always`, a reply is sent only when everything its client could learn from it is on disk: all
-//! changes made before the reply, by any client. One sync covers the changes of all threads; changes written during a
-//! sync wait for the next one.
+//! With `appendfsync always`, a reply is sent only when everything its client could learn from it is on disk.
+//! One sync covers the changes of all threads; changes written during a sync wait for the next one. If the disk fails,
+//! it is [stuck](Durable::is_stuck), and the replies that wait for it are never sent.
 //!
 //! Without a persistent pool (`pool-path ""`), replies wait under the other policies too, but only until the kernel
 //! has the data.
@@ -11,14 +11,25 @@ use parking_lot::Mutex;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
+
+/// The last write failed. This and the next two are the bits of [`Durable::trouble`].
+pub(super) const WRITES_FAIL: u8 = 1;
+/// After a failed sync the content of the file is unknown; only a new base helps.
+pub(super) const SYNC_FAILED: u8 = 2;
+/// The disk is full, but the file can still grow into its [spare room](super::spare_room).
+pub(super) const ROOM_IS_SHORT: u8 = 4;
 
 /// How much of the stream is on disk.
 #[derive(Debug, Default)]
 pub struct Durable {
     /// Replies wait for the disk. Checked once for each batch of requests.
     is_awaited: AtomicBool,
+    /// Replies wait for a sync, and not only for the kernel.
+    needs_sync: AtomicBool,
+    /// The current failures, as bits.
+    trouble: AtomicU8,
     /// Everything before this position is on disk.
     position: AtomicU64,
     /// How often all waits were ended at once. After that, positions may start again from 0.
@@ -38,14 +49,65 @@ impl Durable {
         self.position.load(Ordering::Acquire) >= position
     }
 
+    /// Whether a reply that shows the changes before `position` must not be sent yet.
+    #[inline]
+    pub fn holds(&self, position: u64) -> bool {
+        self.is_awaited() && !self.has(position)
+    }
+
+    /// Whether replies need a sync, but a write or a sync has failed. Then nobody knows when the disk will get further.
+    pub fn is_stuck(&self) -> bool {
+        self.trouble() & (WRITES_FAIL | SYNC_FAILED) != 0 && self.needs_sync.load(Ordering::Relaxed)
+    }
+
     /// Completes when everything before `position` is on disk, or when replies no longer wait.
     pub fn until(self: &Arc<Self>, position: u64) -> Until {
         Until {
             durable: self.clone(),
             position,
             round: self.round.load(Ordering::Acquire),
+            ends_if_stuck: false,
             registered: None,
         }
+    }
+
+    /// Like [`Durable::until`], but also completes if the disk is [stuck](Durable::is_stuck). Returns false in that case.
+    pub fn confirmed(self: &Arc<Self>, position: u64) -> impl Future<Output = bool> + use<> {
+        let mut until = self.until(position);
+        until.ends_if_stuck = true;
+        // Check after reading the round: it does not change again if replies have stopped waiting before.
+        let is_held = self.holds(position);
+        async move {
+            if is_held {
+                (&mut until).await;
+            }
+            !is_held || until.is_reached()
+        }
+    }
+
+    /// The current failures, as bits.
+    #[inline]
+    pub(super) fn trouble(&self) -> u8 {
+        self.trouble.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn add_trouble(&self, bits: u8) {
+        self.trouble.fetch_or(bits, Ordering::Relaxed);
+        // The wakers stay in the list, because the trouble may be over before their tasks run.
+        let wakers = Vec::from_iter(self.waiting.lock().iter().map(|(_, waker)| waker.clone()));
+        wakers.into_iter().for_each(Waker::wake);
+    }
+
+    pub(super) fn end_trouble(&self, bits: u8) {
+        self.trouble.fetch_and(!bits, Ordering::Relaxed);
+    }
+
+    pub(super) fn forget_trouble(&self) {
+        self.trouble.store(0, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_needs_sync(&self, needs_sync: bool) {
+        self.needs_sync.store(needs_sync, Ordering::Relaxed);
     }
 
     /// Everything before `position` is on disk now.
@@ -74,12 +136,31 @@ pub struct Until {
     durable: Arc<Durable>,
     position: u64,
     round: u64,
+    ends_if_stuck: bool,
     registered: Option<Waker>,
 }
 
 impl Until {
-    fn is_over(&self) -> bool {
+    fn is_reached(&self) -> bool {
         self.durable.has(self.position) || self.durable.round.load(Ordering::Acquire) != self.round
+    }
+
+    fn is_over(&self) -> bool {
+        self.is_reached() || self.ends_if_stuck && self.durable.is_stuck()
+    }
+}
+
+impl Drop for Until {
+    /// Takes the waker out of the list, which would otherwise grow for as long as the disk fails.
+    fn drop(&mut self) {
+        let Some(own) = self.registered.as_ref().filter(|_| !self.is_reached()) else {
+            return;
+        };
+        let mut waiting = self.durable.waiting.lock();
+        let is_own = |(at, waker): &(u64, Waker)| *at == self.position && waker.will_wake(own);
+        if let Some(index) = waiting.iter().position(is_own) {
+            waiting.remove(index);
+        }
     }
 }
 

@@ -29,7 +29,7 @@ use eagle_core::store::{Keyspace, RingReader};
 use parking_lot::{Condvar, Mutex};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread::{JoinHandle, Thread};
 use std::time::{Duration, Instant};
 
@@ -87,8 +87,6 @@ pub struct AppendLog {
     pub(super) rewriting: Mutex<()>,
     /// Rewrite threads that are running or have ended recently.
     rewriters: Mutex<Vec<JoinHandle<()>>>,
-    /// The current failures, as bits; see [`writer`](super::writer).
-    pub(super) trouble: AtomicU8,
     /// The writer must sync now, whatever the policy.
     pub(super) is_sync_wanted: AtomicBool,
     /// True if the pool has received a write that is not in the replication stream, since the last rewrite began.
@@ -177,7 +175,6 @@ impl AppendLog {
             writer: Mutex::default(),
             rewriting: Mutex::default(),
             rewriters: Mutex::default(),
-            trouble: AtomicU8::new(0),
             is_sync_wanted: AtomicBool::new(false),
             has_unlogged_write: AtomicBool::new(false),
             is_file_missing: AtomicBool::new(false),
@@ -219,9 +216,10 @@ impl AppendLog {
         self.state.lock().rewrite.is_some()
     }
 
-    /// Whether a write or sync has failed, and none has succeeded since.
+    /// Whether the disk is full, or a write or sync has failed and none has succeeded since.
+    #[inline]
     pub fn is_failing(&self) -> bool {
-        self.trouble.load(Relaxed) != 0
+        self.durable.trouble() != 0
     }
 
     /// Returns true if one of the append-only files was removed, replaced or changed. The writer thread checks that once a second.
@@ -288,6 +286,9 @@ impl AppendLog {
     pub(super) fn settle(&self, state: &mut AppendLogState) {
         let terms = state.terms;
         let is_awaited = terms.wait_for_disk() || terms.is_alone;
+        let needs_sync = state.mode == Mode::On && terms.wait_for_disk();
+        self.keyspace.note_last_writes(needs_sync);
+        self.durable.set_needs_sync(needs_sync);
         self.durable
             .set_awaited(state.mode == Mode::On && is_awaited);
         if let Some(writer) = &state.writer {
@@ -317,7 +318,7 @@ impl AppendLog {
         }
         // Clear the error flags, because they refer to the old file. The next writer thread does not know of these errors, and would never
         // clear the flags.
-        self.trouble.store(0, Relaxed);
+        self.durable.forget_trouble();
     }
 
     /// Turns the append-only file on; a rewrite must follow. Returns false if it was on.
@@ -334,7 +335,7 @@ impl AppendLog {
         if was_off {
             state.mode = Mode::First;
             state.error.clear();
-            self.trouble.store(0, Relaxed);
+            self.durable.forget_trouble();
         }
         was_off
     }
@@ -419,7 +420,7 @@ impl AppendLog {
         state.base_at = None;
         self.settle(&mut state);
         self.on_disk.forget();
-        self.trouble.store(0, Relaxed);
+        self.durable.forget_trouble();
     }
 
     /// Keeps the handle of a rewriting thread, to join it at shutdown.
@@ -477,7 +478,7 @@ impl AppendLog {
             tracing::warn!("The dataset was replaced: a new append-only file is started");
             (state.mode, state.is_scheduled) = (Mode::First, true);
             // Earlier failures concern the old files, and the next writer would not know of them.
-            self.trouble.store(0, Relaxed);
+            self.durable.forget_trouble();
         }
         self.settle(&mut state);
         drop(state);

@@ -41,6 +41,7 @@ mod log;
 mod on_disk;
 pub mod requests;
 mod rewrite;
+mod spare_room;
 pub mod sum;
 mod watch;
 mod writer;

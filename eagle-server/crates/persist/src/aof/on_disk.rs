@@ -1,8 +1,8 @@
 //! How much of the replication stream a restart would find in the append-only files after a power cut. WAITAOF waits for
 //! that, and a replica reports it to its primary.
 //!
-//! [`Durable`](super::Durable) cannot be used for this: it also releases replies whose changes are written but not
-//! synced, or whose sync has failed.
+//! [`Durable`](super::Durable) cannot be used for this: without `appendfsync always`, it also releases replies whose changes
+//! are written but not synced, or whose sync has failed.
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;

@@ -10,10 +10,10 @@
 //! cut. Until the base is complete and in the manifest, the old files and the new incremental file together hold
 //! everything.
 
+use super::durable::SYNC_FAILED;
 use super::files::{Files, leave_base, read, remove_leftovers, temporary_base};
 use super::log::{AppendLog, Mode, Rewrite};
 use super::manifest::{AofPlace, BaseForm};
-use super::writer::SYNC_FAILED;
 use crate::encoder::Spelling;
 use crate::lineage;
 use crate::snapshot::{self, Form, Progress};
@@ -92,7 +92,7 @@ impl AppendLog {
         }
         let (growth, has_grown) = (figures.growth(), figures.has_grown(percentage, bytes_min));
         let is_urgent = figures.mode == Mode::On
-            && (self.trouble.load(Relaxed) & SYNC_FAILED != 0 || self.is_file_missing());
+            && (self.durable.trouble() & SYNC_FAILED != 0 || self.is_file_missing());
         if !figures.is_scheduled && !has_grown && !is_urgent {
             return false;
         }
@@ -259,7 +259,7 @@ impl RewriteGuard {
         let rewrite = state.rewrite.as_ref();
         // If no sync has failed since the cut, the new files are complete.
         if rewrite.is_some_and(|rewrite| rewrite.failed_syncs == state.failed_syncs) {
-            log.trouble.fetch_and(!SYNC_FAILED, Relaxed);
+            log.durable.end_trouble(SYNC_FAILED);
         }
         Ok(())
     }

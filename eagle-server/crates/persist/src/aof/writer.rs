@@ -12,9 +12,11 @@
 //!
 //! Without a persistent pool (`pool-path ""`), replies wait until the stream is written, whatever the policy.
 
+use super::durable::{ROOM_IS_SHORT, SYNC_FAILED, WRITES_FAIL};
 use super::files::{AppendError, Files};
 use super::growing::GrowingFile;
 use super::log::{AppendLog, Mode, Terms};
+use super::spare_room::SpareRoom;
 use super::{offset, requests, sum};
 use eagle_base::config::special::os_error_text;
 use eagle_base::config::topic::Fsync;
@@ -25,6 +27,7 @@ use eagle_base::whole_file::disk;
 use eagle_core::store::{Lapped, RingReader};
 use eagle_core::sync::waiting::unparker;
 use std::io;
+use std::io::ErrorKind::{QuotaExceeded, StorageFull};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::Waker;
@@ -50,11 +53,6 @@ const SYNC_LONG: Duration = Duration::from_secs(2);
 /// Time between two log lines about failing writes.
 const ERROR_LINES: Duration = Duration::from_secs(30);
 
-/// The last write failed. This and `SYNC_FAILED` are the bits of [`AppendLog::trouble`].
-pub(super) const WRITES_FAIL: u8 = 1;
-/// After a failed sync the content of the file is unknown; only a new base helps.
-pub(super) const SYNC_FAILED: u8 = 2;
-
 /// Writes from the reader's position on, until told to end or until the stream is replaced.
 pub(super) fn run(log: &AppendLog, reader: RingReader) {
     // Positions may have started again from 0.
@@ -64,6 +62,9 @@ pub(super) fn run(log: &AppendLog, reader: RingReader) {
         log,
         reader,
         pending: Vec::new(),
+        needs_sync: false,
+        spare_room: SpareRoom::default(),
+        spare_tried_at: None,
         failed_at: None,
         told_at: None,
         synced: None,
@@ -86,6 +87,11 @@ struct AofWriter<'l> {
     reader: RingReader,
     /// Read from the ring, but not written yet.
     pending: Vec<u8>,
+    /// No reply may be sent before its changes are synced, even if the disk fails.
+    needs_sync: bool,
+    spare_room: SpareRoom,
+    /// When this thread has last tried to get the spare room. `None` if it needs none.
+    spare_tried_at: Option<Instant>,
     failed_at: Option<Instant>,
     /// When a failed write was last logged.
     told_at: Option<Instant>,
@@ -125,6 +131,8 @@ impl AofWriter<'_> {
                 self.keeps_offsets = state.keeps_offsets;
                 (state.mode, state.terms, state.ends_at, state.base_at)
             };
+            self.needs_sync = mode == Mode::On && terms.wait_for_disk();
+            self.keep_spare_room();
             let round = self.log.on_disk.round();
             let Ok((read, ends_between)) = self.read() else {
                 self.void_offset();
@@ -133,7 +141,7 @@ impl AofWriter<'_> {
             if !self.write(mode, terms, ends_between, ends_at.is_some()) {
                 return;
             }
-            if self.failed_at.is_some() {
+            if self.failed_at.is_some() && !self.needs_sync {
                 // As in Redis: replies to commands that were executed are sent, but no more writes are accepted.
                 self.release(self.reader.position());
             }
@@ -145,13 +153,38 @@ impl AofWriter<'_> {
             let note_on_disk = |synced: Option<u64>| {
                 let is_whole = mode == Mode::On
                     && !log.is_file_missing()
-                    && log.trouble.load(Relaxed) & SYNC_FAILED == 0;
+                    && log.durable.trouble() & SYNC_FAILED == 0;
                 log.on_disk
                     .note(round, synced.max(base_at).filter(|_| is_whole));
             };
             self.sync(mode, terms, note_on_disk);
             note_on_disk(self.synced);
+            self.release_synced();
             self.rest(read);
+        }
+    }
+
+    /// Sets the spare room aside if it is needed, at most once a second. After a full disk, writes are accepted again once that succeeds.
+    fn keep_spare_room(&mut self) {
+        if !self.needs_sync {
+            if self.spare_tried_at.take().is_some() {
+                self.spare_room = SpareRoom::default();
+                self.log.durable.end_trouble(ROOM_IS_SHORT);
+            }
+            return;
+        }
+        let is_early = |at: Instant| at.elapsed() < SECOND;
+        if self.spare_room.is_held() || self.spare_tried_at.is_some_and(is_early) {
+            return;
+        }
+        self.spare_tried_at = Some(Instant::now());
+        // The writes that have run come first.
+        if let Some(place) = self.log.place().filter(|_| self.failed_at.is_none()) {
+            self.spare_room.hold(place.folder());
+        }
+        if self.spare_room.is_held() && self.log.durable.trouble() & ROOM_IS_SHORT != 0 {
+            tracing::warn!("The disk of the append-only file has room again");
+            self.log.durable.end_trouble(ROOM_IS_SHORT);
         }
     }
 
@@ -204,14 +237,14 @@ impl AofWriter<'_> {
         if !self.pending.is_empty() {
             self.follow_name(files);
         }
-        let dies = mode == Mode::On && terms.fsync == Fsync::Always;
+        let syncs_at_once = mode == Mode::On && terms.fsync == Fsync::Always;
         if let Some(cut) = self.log.next_cut() {
             let ahead = cut.position.saturating_sub(files.position()) as usize;
             if ahead <= self.pending.len() {
                 // A cut is always between two records.
-                let is_ahead = self.append(files, (ahead, true), terms, dies);
+                let is_ahead = self.append(files, (ahead, true), terms);
                 let has_switched = is_ahead && {
-                    let is_known_bad = self.log.trouble.load(Relaxed) & SYNC_FAILED != 0;
+                    let is_known_bad = self.log.durable.trouble() & SYNC_FAILED != 0;
                     let switched = files.switch(&cut, is_known_bad);
                     if let Err(error) = &switched {
                         tracing::warn!("Can't begin another append-only file: {error}");
@@ -229,13 +262,13 @@ impl AofWriter<'_> {
         if self.pending.is_empty() && ends_between {
             files.note_between();
         }
-        self.note_offset(files, dies);
+        self.note_offset(files, syncs_at_once);
         // A checksum line can only stand between two requests, so an incomplete request stays in the buffer until its end arrives.
         let part = match ends_between || !files.is_between() {
             true => (self.pending.len(), ends_between),
             false => (sum::complete_len(&self.pending), true),
         };
-        self.append(files, part, terms, dies);
+        self.append(files, part, terms);
         drop(held);
         self.reader.release();
         let buffered = self.pending.len() as u64;
@@ -265,7 +298,6 @@ impl AofWriter<'_> {
         files: &mut Files,
         (len, ends_between): (usize, bool),
         terms: Terms,
-        dies: bool,
     ) -> bool {
         if len == 0 {
             return self.pending.is_empty() || self.failed_at.is_none();
@@ -282,7 +314,7 @@ impl AofWriter<'_> {
                 self.pending.drain(..len);
                 if self.failed_at.take().is_some() {
                     tracing::warn!("AOF write error looks solved, Redis can write again.");
-                    self.log.trouble.fetch_and(!WRITES_FAIL, Relaxed);
+                    self.log.durable.end_trouble(WRITES_FAIL);
                 }
                 true
             }
@@ -295,7 +327,13 @@ impl AofWriter<'_> {
                 if is_spoiled {
                     self.need_base();
                 }
-                self.fail(&error, dies);
+                if matches!(error.kind(), StorageFull | QuotaExceeded) && self.spare_room.free() {
+                    self.spare_tried_at = Some(Instant::now());
+                    self.refuse_writes(&error, ROOM_IS_SHORT);
+                    return self.append(files, (len - kept, ends_between), terms);
+                }
+                self.failed_at = Some(Instant::now());
+                self.refuse_writes(&error, WRITES_FAIL);
                 false
             }
         }
@@ -348,22 +386,15 @@ impl AofWriter<'_> {
         Ok(())
     }
 
-    fn fail(&mut self, error: &io::Error, dies: bool) {
+    fn refuse_writes(&mut self, error: &io::Error, trouble: u8) {
         let text = os_error_text(error);
         let is_quiet = self.told_at.is_some_and(|at| at.elapsed() < ERROR_LINES);
         if !is_quiet {
             self.told_at = Some(Instant::now());
             tracing::warn!("Error writing to the AOF file: {text}");
         }
-        if dies {
-            tracing::error!(
-                "Can't recover from AOF write error when the AOF fsync policy is 'always'. Exiting..."
-            );
-            std::process::exit(1);
-        }
-        self.failed_at = Some(Instant::now());
         self.log.state.lock().error = text;
-        self.log.trouble.fetch_or(WRITES_FAIL, Relaxed);
+        self.log.durable.add_trouble(trouble);
     }
 
     /// Syncs the file, if that is due.
@@ -379,9 +410,10 @@ impl AofWriter<'_> {
             self.release(position);
         }
         if file.is_bad() {
-            // No later sync can repair the file. As after a failed write, replies are sent, but no more writes are
-            // accepted until there is a new base.
-            self.release(position);
+            // No later sync can repair the file. No more writes are accepted until there is a new base.
+            if !self.needs_sync {
+                self.release(position);
+            }
             return;
         }
         let is_wanted = self.log.is_sync_wanted.swap(false, Relaxed);
@@ -391,11 +423,7 @@ impl AofWriter<'_> {
         match terms.fsync {
             Fsync::Always if mode == Mode::On => {
                 if let Err(error) = file.sync() {
-                    tracing::error!(
-                        "Can't persist AOF for fsync error when the AOF fsync policy is 'always': {}. Exiting...",
-                        os_error_text(&error)
-                    );
-                    std::process::exit(1);
+                    return self.note_sync_failed(&error);
                 }
                 // Record the synced offset before the waiting replies are released, because a client may send WAITAOF right after its
                 // reply.
@@ -419,9 +447,17 @@ impl AofWriter<'_> {
     fn note_synced(&mut self, file: &Arc<GrowingFile>, bytes: u64, position: u64) {
         self.synced = Some(position);
         self.synced_at = Instant::now();
-        self.release(position);
+        self.release_synced();
         if let Some(files) = &mut *self.log.files.lock() {
             files.note_synced(file, bytes);
+        }
+    }
+
+    /// Lets the replies to synced changes be sent. After a failed sync, later ones count only once there is a new base.
+    fn release_synced(&mut self) {
+        let lacks_base = self.needs_sync && self.log.durable.trouble() & SYNC_FAILED != 0;
+        if let Some(position) = self.synced.filter(|_| !lacks_base) {
+            self.release(position);
         }
     }
 
@@ -491,7 +527,7 @@ impl AofWriter<'_> {
                 // This thread may have completed a later sync meanwhile.
                 if self.synced.is_none_or(|synced| synced < syncing.position) {
                     self.synced = Some(syncing.position);
-                    self.release(syncing.position);
+                    self.release_synced();
                 }
             }
             Ok(Err(error)) => self.note_sync_failed(&error),
@@ -512,7 +548,7 @@ impl AofWriter<'_> {
         let mut state = self.log.state.lock();
         state.is_scheduled = true;
         state.failed_syncs += 1;
-        self.log.trouble.fetch_or(SYNC_FAILED, Relaxed);
+        self.log.durable.add_trouble(SYNC_FAILED);
     }
 
     /// Syncs a last time. That also fails if an earlier sync has failed, on whatever thread.

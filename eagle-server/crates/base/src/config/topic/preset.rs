@@ -13,7 +13,7 @@ choices! {
     pub enum Preset {
         /// The defaults of Redis.
         None = "none",
-        /// Defaults for data that must not be lost. A power cut can still lose the last two seconds of writes.
+        /// Defaults for data that must not be lost. A reply waits until its write is on the disk.
         Durable = "durable",
         /// Defaults for a cache, whose keys may be evicted.
         Cache = "cache",
@@ -24,12 +24,13 @@ topic! {
     /// The choice of defaults.
     Presets at preset;
 
-    /// Other defaults, for data that you keep or for a cache. Any other directive overrides them, except an earlier `appendonly no`.
+    /// Other defaults, for data that you keep or for a cache. Any other directive overrides them, except an earlier `appendonly no` or `appendfsync everysec`.
     preset: Preset = Preset::None, "preset", OneOf, IMMUTABLE, OWN;
 }
 
 /// The directives for which `preset durable` overrides an earlier line that repeats Redis's default, as a stock redis.conf does.
-pub(in crate::config) const OVERRIDDEN: [&str; 2] = ["appendonly", "shutdown-on-sigterm"];
+pub(in crate::config) const OVERRIDDEN: [&str; 3] =
+    ["appendonly", "appendfsync", "shutdown-on-sigterm"];
 
 const IN_CLUSTER: &[(&str, &str)] = &[
     ("cluster-replicas-vote", "yes"),
@@ -54,7 +55,10 @@ impl Config {
                 return self.take(&[("appendonly", has_files)], is_unset);
             }
             Preset::Durable => {
-                self.take(&[("appendonly", "yes")], is_unset);
+                self.take(
+                    &[("appendonly", "yes"), ("appendfsync", "always")],
+                    is_unset,
+                );
                 &[("cluster-lossless", "yes")][..]
             }
             Preset::Cache => {

@@ -1,0 +1,79 @@
+//! How much of the replication stream a client's unsent replies may show. With `appendfsync always`, they wait until the disk and the
+//! synchronous replicas have that much.
+//!
+//! Unless all of them are known to be [exact](Shown::add_exact), they wait for the whole stream.
+
+use crate::node::Node;
+
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Shown {
+    /// The commands have read or changed only data that were written before this position.
+    position: u64,
+    replies: Replies,
+    /// Whether the last reply that was put off shows data.
+    pub(crate) is_late_data: bool,
+}
+
+#[derive(Clone, Copy, Default)]
+enum Replies {
+    #[default]
+    None,
+    /// These show nothing behind the position.
+    Exact {
+        bytes: usize,
+    },
+    Any,
+}
+
+impl Shown {
+    /// For a reply that may show any data.
+    pub(crate) const ALL: Shown = Shown {
+        position: u64::MAX,
+        replies: Replies::Any,
+        is_late_data: false,
+    };
+
+    /// Forgets the replies, because they have left.
+    #[inline]
+    pub(crate) fn clear(&mut self) {
+        (self.position, self.replies) = (0, Replies::None);
+    }
+
+    /// Adds a reply of `bytes` that shows nothing behind `position`.
+    pub(crate) fn add_exact(&mut self, position: u64, bytes: usize) {
+        self.position = self.position.max(position);
+        self.replies = match self.replies {
+            Replies::None => Replies::Exact { bytes },
+            Replies::Exact { bytes: before } => Replies::Exact {
+                bytes: before + bytes,
+            },
+            Replies::Any => Replies::Any,
+        };
+    }
+
+    /// Adds a reply that shows the data before `position`, and may hint at later changes, as that of INFO does.
+    pub(crate) fn add(&mut self, position: u64) {
+        (self.position, self.replies) = (self.position.max(position), Replies::Any);
+    }
+
+    /// The position that the replies of the commands must wait for. While the disk is stuck, they wait only for their data, so that the
+    /// server still answers INFO and sends its errors.
+    #[inline]
+    pub(crate) fn position(&self, node: &Node) -> u64 {
+        let head = node.keyspace.ring_head();
+        let is_exact = matches!(self.replies, Replies::Exact { .. });
+        match is_exact || node.files.append_log.durable.is_stuck() {
+            true => self.position.min(head),
+            false => head,
+        }
+    }
+
+    /// The same for a buffer of `len` bytes, which may also hold messages and redirections.
+    #[inline]
+    pub(crate) fn position_of_buffer(mut self, node: &Node, len: usize) -> u64 {
+        if !matches!(self.replies, Replies::Exact { bytes } if bytes == len) {
+            self.replies = Replies::Any;
+        }
+        self.position(node)
+    }
+}
