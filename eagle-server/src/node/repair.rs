@@ -53,6 +53,8 @@ pub(crate) struct Repair {
     is_replacing: AtomicBool,
     /// True if the current pool has replaced a damaged one.
     pub is_done: AtomicBool,
+    /// The replication IDs of a damaged pool all of whose writes this pool gets, each with the offset at which it ended.
+    pub replaced_stream: OnceLock<Vec<(String, u64)>>,
     /// The number of consecutive repairs that have failed in this process.
     pub failures: AtomicU32,
     /// The path of the snapshot file when the node started.

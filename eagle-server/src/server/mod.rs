@@ -163,6 +163,8 @@ struct Inheritance {
     signals: Option<Signals>,
     /// Set if the pool is damaged: the source from which to fill a new pool.
     repair: Option<Origin>,
+    /// See [`Repair::replaced_stream`](crate::node::repair::Repair::replaced_stream).
+    replaced_stream: Option<Vec<(String, u64)>>,
     /// The number of consecutive repairs that have failed.
     failures: u32,
 }
@@ -202,6 +204,7 @@ fn serve(
         acl: Arc::new(acl),
         signals,
         repair: None,
+        replaced_stream: None,
         failures: 0,
     });
     while let Some(inheritance) = next {
@@ -224,6 +227,7 @@ fn run_node(
         acl,
         signals,
         repair,
+        replaced_stream,
         mut failures,
     } = inheritance;
     let (started, settings) = (Instant::now(), config.snapshot());
@@ -282,6 +286,9 @@ fn run_node(
         config, process, acl, keyspace, of_cluster, report,
     ));
     node.set_replacement(opened.replacement);
+    if let Some(stream) = replaced_stream.filter(|_| node.is_replacing_pool()) {
+        node.repair().replaced_stream.get_or_init(|| stream);
+    }
     node.repair().failures.store(failures, Ordering::Relaxed);
     command::own_files::note_place(&node);
     command::ancestry::restore(&node);
@@ -339,6 +346,8 @@ fn run_node(
     node.config.keep_hooks(lasting_hooks);
     let mut restarts = outcome.is_ok() && node.process.shutdown.restarts();
     let repair = next_repair(&node, outcome.as_ref().ok().copied().flatten());
+    let replaced_stream =
+        matches!(repair, Some(Origin::Files(_) | Origin::Flushed(_))).then(|| stream_ends(&node));
     let unfinished = node.set_replacement(None);
     if node.repair().is_done.load(Ordering::Relaxed) {
         failures = 0;
@@ -377,8 +386,21 @@ fn run_node(
         // They are blocked already, so none is lost.
         signals: Signals::take(&SIGNALS).ok(),
         repair,
+        replaced_stream,
         failures,
     }))
+}
+
+/// The replication IDs of a node that has stopped, each with the offset at which it has ended.
+fn stream_ends(node: &Node) -> Vec<(String, u64)> {
+    let (identity, head) = (
+        node.replication.history.identity(),
+        node.keyspace.ring_head(),
+    );
+    let names = identity.names();
+    names
+        .map(|(id, next)| (id.to_owned(), head.min(next - 1)))
+        .collect()
 }
 
 /// Returns the source from which the restarted node should fill its new pool. `digest` is the digest of the node's files, if they contain

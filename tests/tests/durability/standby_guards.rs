@@ -5,10 +5,11 @@ use eagledb_tests::archives::{
     QUICK, assert_same, facts, files, promote, standby, start_archiver, start_follower, stop, text,
     wait_applied, wait_archived,
 };
+use eagledb_tests::damage::flip_text;
 use eagledb_tests::monitoring::Watched;
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::sketches::{must, must_run};
-use eagledb_tests::{Launch, Server, wait_until};
+use eagledb_tests::{Client, Launch, Server, wait_until};
 use tempfile::TempDir;
 
 fn has(server: &Server, key: &str) -> bool {
@@ -317,4 +318,42 @@ fn a_promotion_without_its_archive_says_that_the_old_site_takes_writes() {
         "{said}"
     );
     must_run(&mut old.client(), "SET key 1");
+}
+
+#[test]
+fn a_standby_goes_on_after_its_source_has_repaired_itself() {
+    const VALUE: &str = "a value that is nowhere else";
+    let folder = TempDir::new().unwrap();
+    let launch = Launch::eagledb().option("appendonly", "yes");
+    let (mut source, archive) = (
+        launch.option("archive-mode", "yes").start(),
+        text(folder.path()),
+    );
+    let _archiver = start_archiver(&source, archive, &QUICK);
+    source.client().call(&["SET", "key", VALUE]).assert_ok();
+    let second = standby().start();
+    let mut follower = start_follower(&second, archive, &[]);
+    follower.wait_said("The standby has");
+    wait_applied(&mut second.client());
+
+    let pool = source.pool_path().unwrap();
+    assert!(source.stop().success());
+    flip_text(&pool, &format!("key{VALUE}"));
+    source.start();
+    wait_until("the repair", LONG, || {
+        let info =
+            Client::connect(source.port()).and_then(|mut it| it.try_call(&["INFO", "everything"]));
+        info.is_ok_and(|info| {
+            ["pool_replaced:1", "\nloading:0"]
+                .iter()
+                .all(|it| info.text().contains(it))
+        })
+    });
+    must_run(&mut source.client(), "SET later 1");
+    wait_until("the later write", LONG, || {
+        assert!(!follower.has_said("STOPPED"));
+        let reply = second.client().call(&["GET", "later"]);
+        reply.error().is_none() && !reply.is_nil()
+    });
+    assert_same(&facts([source.client()]), &facts([second.client()]));
 }

@@ -113,6 +113,7 @@ impl Bench {
             epoch: Some(epoch),
             slots: &SlotSet::full(),
             histories: &histories(pairs),
+            repaired: &[],
             head: pairs.get(1).map_or(0, |(_, end)| *end),
             has_outlasted_successor: false,
         };

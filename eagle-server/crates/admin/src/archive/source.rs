@@ -9,7 +9,7 @@ use crate::address::Address;
 use crate::cluster::carried;
 use crate::layout::Layout;
 use crate::outcome::{Failure, fail, warn};
-use crate::peer::{Peer, items_of, number_of, part, text_of};
+use crate::peer::{Info, Peer, items_of, number_of, part, text_of};
 use crate::waiting;
 use eagle_archive::catalogue::{Catalogue, Values};
 use eagle_archive::log::Log;
@@ -17,6 +17,7 @@ use eagle_archive::losses::is_loss;
 use eagle_archive::recorder::{Attachment, Primary, Scanned};
 use eagle_archive::segment::State;
 use eagle_base::clock::unix_ms;
+use eagle_base::position::Cause;
 use eagle_cluster::{NodeFlags, SlotSet};
 use eagle_core::resp::Reply;
 use eagle_core::text::human_bytes::human_bytes;
@@ -52,6 +53,8 @@ pub(crate) struct Survey {
     slots: SlotSet,
     /// Its replication IDs.
     histories: [String; 2],
+    /// See [`Primary::repaired`].
+    repaired: Vec<(String, u64)>,
     in_cluster: Option<InCluster>,
     has_archive_mode: bool,
     pub is_standby: bool,
@@ -69,7 +72,7 @@ impl Survey {
     pub fn of(peer: &mut Peer<'_>) -> Result<Survey, Failure> {
         // A proxying node would ask the others for some sections.
         let info = peer.text(&["INFO", "replication", "cluster", "archive"])?;
-        let info = crate::peer::Info::of(info);
+        let info = Info::of(info);
         if info.text("archive_mode").is_empty() {
             return fail(format!(
                 "{} has no archive-mode: it is not EagleDB, or an earlier version",
@@ -82,6 +85,7 @@ impl Survey {
             is_primary: info.is_primary(),
             slots: SlotSet::full(),
             histories: ["master_replid", "master_replid2"].map(|name| info.text(name).to_owned()),
+            repaired: repaired_stream(&info),
             in_cluster: None,
             has_archive_mode: info.number("archive_mode") == 1,
             is_standby: info.number("standby_mode") == 1,
@@ -184,6 +188,20 @@ impl Survey {
         let is_member = !self.identity().is_disjoint(&catalogue.members);
         is_member || !catalogue.is_cluster && !self.is_cluster() && self.is_in(catalogue)
     }
+}
+
+/// The replication IDs, with their ends, of a damaged pool that the node has replaced without a loss.
+fn repaired_stream(info: &Info) -> Vec<(String, u64)> {
+    // Any other cause of the present ID means that the node may have got other data since.
+    if Cause::of(info.text("master_replid")) != Some(Cause::Restart) {
+        return Vec::new();
+    }
+    let ends = info.text("archive_repaired_stream").split(',');
+    let parsed = ends.filter_map(|pair| {
+        let (id, end) = pair.split_once('=')?;
+        Some((id.to_owned(), end.parse().ok()?))
+    });
+    parsed.collect()
 }
 
 /// The reply to ARCHIVE READ.
@@ -430,6 +448,7 @@ impl Source<'_> {
             has_outlasted_successor: replaced
                 .is_some_and(|(_, since)| since.elapsed() > REPLACED_MAX),
             histories: &head.histories,
+            repaired: &survey.repaired,
         };
         let Some(histories) = self.proven_histories(&primary)? else {
             return Ok(());

@@ -187,6 +187,7 @@ impl Model {
                 epoch: Some(shard.claim.epoch),
                 slots: &shard.claim.owned,
                 histories: &shard.histories[..shard.histories.len().min(3)],
+                repaired: &[],
                 head: shard.head(),
                 has_outlasted_successor: std::mem::take(&mut source.is_replaced),
             };

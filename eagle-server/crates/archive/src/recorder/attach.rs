@@ -8,6 +8,7 @@
 //! |---|---|
 //! | has all of the track | It continues the track. If that has broken off, it begins another. |
 //! | has a part of it, and has replaced the track's node in a failover | It continues the track from there. |
+//! | had all of the track, and has repaired its pool from its files | It begins another track. |
 //! | was replaced by the track's node, which still runs | It gets no track. |
 //! | is anything else: an old copy, a clone, or empty | A new timeline begins. |
 
@@ -26,10 +27,24 @@ pub struct Primary<'p> {
     pub slots: &'p SlotSet,
     /// Its replication IDs with their ends, the present one first.
     pub histories: &'p [(String, u64)],
+    /// The replication IDs, with their ends, of a damaged pool that it has replaced without a loss. Its stream has begun anew since.
+    pub repaired: &'p [(String, u64)],
     /// The offset that its stream has reached.
     pub head: u64,
     /// It has kept serving for some time, while the track of the node that once replaced it has stood still.
     pub has_outlasted_successor: bool,
+}
+
+impl Primary<'_> {
+    /// Whether the pool that it has replaced had all of the track.
+    fn has_repaired(&self, track: &Track) -> bool {
+        let before = Primary {
+            histories: self.repaired,
+            head: u64::MAX,
+            ..*self
+        };
+        Shared::of(track, &before).is_some_and(|shared| shared.offset >= track.end.offset)
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -94,7 +109,7 @@ impl Recorder {
         let is_failover = is_other && !is_outranked && (primary.epoch.is_some() || is_witnessed);
         let shared = match Shared::of(last, primary) {
             Some(shared) if is_failover || shared.offset >= end && !is_outranked => shared,
-            _ if !has_slots => {
+            _ if !has_slots || !is_other && primary.has_repaired(last) => {
                 self.break_off(id);
                 return None;
             }

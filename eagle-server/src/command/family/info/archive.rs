@@ -19,6 +19,10 @@ pub(super) fn archive(report: &mut Report, cx: &Context<'_>) {
             ("archive_last_segment", figures.segment),
             ("archive_has_snapshot", figures.has_snapshot.into()),
         ]);
+        if let Some(stream) = cx.node.repair().replaced_stream.get() {
+            let ends = Vec::from_iter(stream.iter().map(|(id, end)| format!("{id}={end}")));
+            report.field("archive_repaired_stream", ends.join(","));
+        }
     }
     report.integers(&[("standby_mode", u64::from(cx.node.is_standby()))]);
     if cx.node.is_standby() {
