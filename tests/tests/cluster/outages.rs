@@ -3,7 +3,8 @@
 
 use crate::kept_copies::{health, kept};
 use crate::lossless::{serve, served, state};
-use crate::lost_data::{claims_fsynced_files, last_file};
+use crate::lost_data::{claims_fsynced_files, last_file, served_by_any};
+use eagledb_tests::archives::text;
 use eagledb_tests::damage::reboot;
 use eagledb_tests::preset::Preset;
 use eagledb_tests::replicas::LONG;
@@ -42,12 +43,17 @@ impl Site {
         site
     }
 
+    /// With this policy a power cut can take writes from the files, which these tests simulate.
+    fn launch() -> Launch {
+        Preset::Durable.launch().option("appendfsync", "everysec")
+    }
+
     fn three_nodes() -> Site {
-        Site::form(Preset::Durable.launch(), 1, 2)
+        Site::form(Site::launch(), 1, 2)
     }
 
     fn three_shards() -> Site {
-        Site::form(Preset::Durable.launch(), 3, 1)
+        Site::form(Site::launch(), 3, 1)
     }
 
     /// Waits until the shard serves with all its replicas. Each node must be healthy, or report that it has saved a copy of its old data.
@@ -197,6 +203,40 @@ fn fewer_copies_than_configured_are_a_warning() {
             .for_each(|node| drop(call(node.port(), &["CLUSTER", "FORGET", &id])));
         wait_until(finding, LONG, || health(&site.nodes[0]).contains(finding));
     }
+}
+
+#[test]
+fn nodes_that_all_return_at_new_addresses_are_introduced_as_the_status_advises() {
+    let mut site = Site::three_nodes();
+    site.write("kept");
+    let pools = Vec::from_iter(site.nodes.iter().filter_map(Server::pool_path));
+    site.nodes.iter_mut().for_each(Server::kill9);
+    let moved = Vec::from_iter(site.nodes.iter().zip(pools).map(|(old, pool)| {
+        let launch = Site::launch().cluster_node(3000);
+        (launch.option("dir", text(old.dir())))
+            .option("pool-path", text(&pool))
+            .start()
+    }));
+    let port = moved[1].port().to_string();
+    let said = wait_for("the advice", LONG, || {
+        let said = admin::run(&["cluster", "status", "-p", &port]).text;
+        said.contains("loses least").then_some(said)
+    });
+    let mut commands = said
+        .lines()
+        .filter(|line| line.starts_with("    redis-cli"));
+    let first = commands.next().unwrap();
+    assert!(
+        first.ends_with(&format!("-p {port} cluster meet NEW_IP NEW_PORT")),
+        "{said}"
+    );
+    for other in [&moved[0], &moved[2]] {
+        serve(
+            &moved[1],
+            &["CLUSTER", "MEET", "127.0.0.1", &other.port().to_string()],
+        );
+    }
+    assert_eq!(served_by_any(&moved, &["GET", "bar"]).text(), "kept");
 }
 
 #[test]

@@ -79,7 +79,10 @@ pub(super) fn lines(overview: &Overview, primary: &Entry) -> Vec<String> {
         false => format!("{client} failover takeover"),
     };
     lines.extend([
-        format!("Start {names}, and the shard returns with its best copy. Otherwise this command loses least:"),
+        format!("Start {names}, and the shard returns with its best copy."),
+        "Nodes cannot find each other if all have new addresses. Introduce each such node, which loses nothing:".to_owned(),
+        format!("    {client} meet NEW_IP NEW_PORT"),
+        "Only if you cannot bring them back, this command loses least:".to_owned(),
         format!("    {command}"),
         match best_report.position.written {
             0 if best_report.keys == 0 => format!("It loses all keys of the shard, which only {names} can have."),
