@@ -555,3 +555,35 @@ fn writes_that_a_failover_has_discarded_are_only_in_earlier_instants() {
     must_run(&mut replica.client(), "FAILOVER");
     archiver.wait_said(&format!("{} continues track 1.", primary.address()));
 }
+
+#[test]
+fn revived_hash_fields_live_as_long_as_they_had_left() {
+    const HOUR_MS: i64 = 3_600_000;
+    let folder = TempDir::new().unwrap();
+    let (server, archive) = (
+        Launch::eagledb().option("dialect", "redis-8.8").start(),
+        text(folder.path()),
+    );
+    let mut client = server.client();
+    let _archiver = start_archiver(&server, archive, &QUICK);
+    for line in [
+        "HSET hash brief 1 long 2 lasting 3",
+        &format!("HPEXPIRE hash {HOUR_MS} FIELDS 1 long"),
+        "HPEXPIRE hash 8000 FIELDS 1 brief",
+    ] {
+        must_run(&mut client, line);
+    }
+    let times = "HPEXPIRETIME hash FIELDS 3 brief long lasting";
+    let before = must(&mut client, times);
+    let at = shown(wait_archived(&mut client));
+    wait_until("the field to expire", LONG, || {
+        must(&mut client, "HGET hash brief").is_nil()
+    });
+    restore(&server, archive, &at, &["--replace", "--revive"]).success();
+    let after = must(&mut client, times);
+    assert!(
+        after.items()[0].int() > before.items()[0].int(),
+        "{after:?}"
+    );
+    assert_eq!(after.items()[1..], before.items()[1..]);
+}

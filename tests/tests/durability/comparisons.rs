@@ -198,3 +198,47 @@ fn a_move_by_scan_proves_each_type_of_redis() {
     assert_eq!(said.matches("Compared 21 keys").count(), 2, "{said}");
     assert!(!said.contains("in part,"), "{said}");
 }
+
+#[test]
+fn differences_in_functions_and_indexes_are_seen() {
+    let library = |name: &str, result: u8| {
+        format!(
+            "#!lua name={name}\nredis.register_function('{name}', function() return {result} end)"
+        )
+    };
+    let [primary, replica] = pair(
+        Launch::eagledb(),
+        Launch::eagledb().option("replica-read-only", "no"),
+    );
+    let mut client = primary.client();
+    for name in ["same", "changed", "gone"] {
+        client
+            .call(&["FUNCTION", "LOAD", &library(name, 1)])
+            .assert_no_error();
+        must_run(&mut client, &format!("FT.CREATE {name} SCHEMA title TEXT"));
+    }
+    assert_eq!(client.call(&["WAIT", "1", "0"]).int(), 1);
+    compare(&primary).success();
+
+    let mut client = replica.client();
+    client
+        .call(&["FUNCTION", "LOAD", "REPLACE", &library("changed", 2)])
+        .assert_no_error();
+    for line in [
+        "FUNCTION DELETE gone",
+        "FT.DROPINDEX gone",
+        "FT.ALTER changed SCHEMA ADD price NUMERIC",
+    ] {
+        must_run(&mut client, line);
+    }
+    let said = compare(&primary).failure();
+    for difference in [
+        "library changed differs",
+        "library gone is missing",
+        "index changed of database 0 differs",
+        "index gone of database 0 is missing",
+    ] {
+        assert!(said.contains(difference), "{said}");
+    }
+    assert!(!said.contains("same"), "{said}");
+}

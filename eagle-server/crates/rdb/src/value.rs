@@ -281,7 +281,6 @@ pub fn write_string_apart(
 /// Appends a hash with expiring fields, with its type byte.
 ///
 /// For [`HashForm::Listpack`], the fields must be within the limits of a listpack.
-#[cfg(any(test, feature = "testing"))]
 pub fn write_timed_hash<'f>(
     out: &mut Vec<u8>,
     fields: impl ExactSizeIterator<Item = eagle_core::store::HashField<'f>> + Clone,

@@ -5,6 +5,7 @@
 //! A *rehearsal* sends the same keys with an expiry time long in the past, and without REPLACE. The server checks the
 //! user's permissions and the payload, and stores nothing.
 
+use super::revival::Revival;
 use super::stored::Stored;
 use crate::client::append_request;
 use crate::outcome::{Failure, Progress, fail, percent};
@@ -317,13 +318,14 @@ impl<'t, 'a> Feed<'t, 'a> {
                 slots: &file.slots,
                 pattern: stored.pattern.as_deref(),
             };
-            file.read(|mut record| {
-                if let (Record::Key(key), Some(then_ms)) = (&mut record, stored.revived_from_ms)
-                    && let Some(at_ms) = &mut key.expires_at_ms
-                    && (then_ms..=self.now_ms).contains(at_ms)
-                {
-                    *at_ms += self.now_ms - then_ms;
-                }
+            file.read(|record| {
+                let (now_ms, mut buffer) = (self.now_ms, Vec::new());
+                let record = match (record, stored.revived_from_ms) {
+                    (Record::Key(key), Some(then_ms)) => {
+                        Record::Key(Revival { then_ms, now_ms }.apply(key, &mut buffer))
+                    }
+                    (record, _) => record,
+                };
                 self.take(record, wanted)?;
                 let done = self.sent + self.expired;
                 progress

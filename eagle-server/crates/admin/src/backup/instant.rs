@@ -26,7 +26,7 @@ pub struct InstantOptions {
     /// The timeline, as `archive list` shows it. Default: the one that has the time, or for `latest` the newest.
     #[arg(long, value_name = "NUMBER", requires = "at")]
     timeline: Option<u32>,
-    /// Restore the keys that have expired since that time too. Each lives for as long as it had left then.
+    /// Restore the keys and hash fields that have expired since that time too. Each lives for as long as it had left then.
     #[arg(long, requires = "at")]
     revive: bool,
     /// A file with the key that encrypts the archive.

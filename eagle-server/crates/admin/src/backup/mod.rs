@@ -13,6 +13,7 @@ mod manifest;
 mod origin;
 mod place;
 mod restore;
+mod revival;
 mod sources;
 mod stored;
 mod take;

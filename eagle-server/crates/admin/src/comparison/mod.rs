@@ -1,6 +1,7 @@
 //! `eagledb compare`, and the comparison of a primary with a replica, which `eagledb move` uses too.
 
 mod content;
+mod definitions;
 mod digest;
 mod keys;
 mod readers;
@@ -26,6 +27,9 @@ use terms::{Method, Terms};
 ///
 /// The command reads all of each key at both servers, page by page, and compares its type, its expiry and a digest of its
 /// value. A difference counts only if the key has not changed meanwhile. The servers may be EagleDB, Redis, Valkey or KeyDB.
+///
+/// It also compares the function libraries and the search indexes. Between different products, versions or dialects, it compares only
+/// the names of the indexes.
 ///
 /// It fails if a replica differs, if a server refuses a read, or if there is no replica.
 #[derive(Args)]
@@ -92,6 +96,7 @@ impl Compare {
                 found.differences.join("\n- ")
             ));
         }
+        definitions::compare(&mut primary_peer, &mut replica_peer)?;
         report_equal(&found, replica);
         match found.refused.count {
             0 => Ok(()),
