@@ -108,8 +108,20 @@ fn a_readonly_scan_outlasts_a_migration_to_its_replica() {
         }
     };
     assert_eq!(scan(&mut clients[1..], &["HSCAN", "foo"], migrate), 1000);
-    // A scan must also finish if its calls alternate between a primary and its replica.
-    scan(&mut clients, &["HSCAN", "foo"], drop);
+    // A scan that alternates between a primary and its replica must end, and cannot return all fields.
+    let mut cursor = "0".to_owned();
+    let refusal = (0..100).find_map(|step| {
+        let reply = clients[step % 2].call(&["HSCAN", "foo", &cursor]);
+        if reply.error().is_none() {
+            cursor = reply.items()[0].text();
+        }
+        reply.error()
+    });
+    assert!(
+        refusal
+            .expect("an error")
+            .contains("changed its node too often")
+    );
 }
 
 #[test]

@@ -48,7 +48,7 @@ pub(super) fn scan(cx: &mut Context<'_>, namespace: Namespace, mut args: Args<'_
             }
         })
         .unwrap_or(0)
-    });
+    })?;
     cx.out.array(2);
     cx.out.bulk_display(next);
     cx.out.array(found.len());

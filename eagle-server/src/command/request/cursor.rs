@@ -11,6 +11,11 @@
 //! replica may restart the scan from the beginning.
 
 use super::context::Context;
+use super::errors::CommandError;
+
+const TOO_MANY_NODES: CommandError = CommandError::new(
+    "ERR invalid cursor: this scan has changed its node too often. Start it again, and send all its steps to one node",
+);
 
 const TAG_BITS: u32 = 15;
 const POSITION_BITS: u32 = 31;
@@ -43,25 +48,28 @@ impl Cursor {
 }
 
 impl Context<'_> {
-    /// One step through one table: `scan` gets a position, and returns the next one, or 0 at the end. Returns the next cursor.
-    ///
-    /// Runs one step of the scan of a table, and returns the next cursor.
+    /// Runs one step of the scan of a table, and returns the next cursor. `scan` gets a position, and returns the next one, or 0 at the end.
     ///
     /// A cursor that comes from another node's pool restarts the scan, because each pool orders its elements differently. After a few
-    /// restarts, a replica accepts any cursor. Otherwise a scan that alternates between the nodes of a shard would never end.
-    pub(in crate::command) fn scan_table(&self, number: u64, scan: impl FnOnce(u64) -> u64) -> u64 {
+    /// restarts, a replica refuses such a cursor. Otherwise a scan that alternates between the nodes of a shard would never end.
+    pub(in crate::command) fn scan_table(
+        &self,
+        number: u64,
+        scan: impl FnOnce(u64) -> u64,
+    ) -> Result<u64, CommandError> {
         let own = self.node.keyspace.slot_order(0) % (1 << TAG_BITS);
-        let (tag, position) = match Cursor::read(number).filter(|_| number != 0) {
-            None => (own, RESTARTS),
-            Some(Cursor { tag, position }) => match position & RESTARTS {
-                _ if tag == own => (tag, position),
-                0 if self.node.replication.following.is_replica() => (tag, position),
-                left => (own, left.saturating_sub(1)),
+        let (position, is_last_try) = match Cursor::read(number).filter(|_| number != 0) {
+            None => (RESTARTS, false),
+            Some(Cursor { tag, position }) if tag == own => (position, false),
+            Some(Cursor { position, .. }) => match (position & RESTARTS).checked_sub(1) {
+                Some(left) => (left, false),
+                None => (0, self.node.replication.following.is_replica()),
             },
         };
         match scan((position & !RESTARTS) << FINE_BITS) {
-            0 => 0,
-            next => tag << POSITION_BITS | next >> FINE_BITS | position & RESTARTS,
+            0 => Ok(0),
+            _ if is_last_try => Err(TOO_MANY_NODES),
+            next => Ok(own << POSITION_BITS | next >> FINE_BITS | position & RESTARTS),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! What the task of a connection waits for when a request cannot be answered at once.
 
 use crate::command::Hold;
-use crate::command::blocking::{Blocked, end_overfull, is_overfull};
+use crate::command::blocking::{Blocked, end_half_closed, end_overfull, is_overfull};
 use crate::net::connection::state::{Connection, Event, Progress};
 use crate::net::connection::stream::ClientStream;
 use crate::session::{Alert, Answer, has_hung_up};
@@ -20,6 +20,9 @@ const UNREAD_MAX: Duration = Duration::from_secs(1);
 
 /// How long a blocking command may still wait once the read buffer is full. A forwarded one needs a moment to reach its node.
 const OVERFULL_WAIT: Duration = Duration::from_millis(10);
+
+/// How often to try to end the wait of a client that has closed its sending side. A forwarded command may not have begun its wait yet.
+const HALF_CLOSED_WAIT: Duration = Duration::from_millis(1);
 
 /// What the loop of a connection does after a turn.
 pub(in crate::net) enum Next {
@@ -149,21 +152,28 @@ impl Connection {
         stream: &mut S,
         blocked: Box<Blocked>,
     ) -> Next {
-        let mut answer = pin!(blocked.answer());
+        let is_forwarded = blocked.may_be_elsewhere();
+        let (mut answer, mut is_half_closed) = (pin!(blocked.answer()), false);
         let answer = loop {
+            if is_half_closed {
+                end_half_closed(&self.thread.node, self.session.info.id);
+            }
             let is_full = !self.input.is_empty() && self.input.len() >= self.query_bytes_max();
             let next = async {
                 match is_full {
+                    _ if is_half_closed => timeout(HALF_CLOSED_WAIT, answer.as_mut()).await.ok(),
                     true => timeout(OVERFULL_WAIT, answer.as_mut()).await.ok(),
                     false => Some(answer.as_mut().await),
                 }
             };
-            match self.wait_on(stream, true, next).await {
+            match self.wait_on(stream, !is_half_closed, next).await {
+                Event::Ended if is_forwarded && !is_half_closed => is_half_closed = true,
                 Event::Alert(Alert::Killed) | Event::Ended => return Next::End,
                 Event::Alert(_) => self.collect_mail(),
                 Event::Sent(count) => self.count_sent(count),
                 Event::Read(count) => self.count_read(count),
                 Event::Other(Some(answer)) => break answer,
+                Event::Other(None) if is_half_closed => {}
                 Event::Other(None) => end_overfull(&self.thread.node, self.session.info.id),
             }
         };

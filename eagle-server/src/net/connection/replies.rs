@@ -229,6 +229,11 @@ impl Replies {
         !self.next_bytes().is_empty()
     }
 
+    /// Whether a reply has not arrived yet.
+    pub fn has_pending(&self) -> bool {
+        self.pending > 0
+    }
+
     /// Moves replies that have arrived to `ready`. Stops at the first one that has not arrived or is long, and when
     /// `ready` has enough to send.
     fn poll_arrived(&mut self, cx: &mut Context<'_>) {

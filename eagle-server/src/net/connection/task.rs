@@ -318,8 +318,8 @@ impl Connection {
     ) -> bool {
         match event {
             // The client may have closed its side after its last request, and still expect replies that are held for
-            // the disk or for replicas.
-            Event::Ended if self.holds_replies() => {
+            // the disk or for replicas, or that come from other nodes.
+            Event::Ended if self.holds_replies() || self.replies.has_pending() => {
                 self.finish(stream).await;
                 return false;
             }

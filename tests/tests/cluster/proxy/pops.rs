@@ -52,3 +52,31 @@ fn a_pop_that_need_not_wait_is_answered_before_a_long_pipeline() {
     assert_eq!(replies[1].items()[1].text(), "job");
     replies[2..].iter().for_each(|reply| reply.assert_ok());
 }
+
+#[test]
+fn a_client_that_closes_only_its_sending_side_gets_the_replies_of_one_server() {
+    let cluster = cluster();
+    let cases = [
+        ("RPUSH foo job\r\nLLEN foo\r\n", ":1\r\n:1\r\n"),
+        (
+            "BLPOP foo 0\r\nRPUSH foo next\r\nDEL foo\r\n",
+            "*2\r\n$3\r\nfoo\r\n$3\r\njob\r\n:1\r\n:1\r\n",
+        ),
+        // A command that has to wait ends the connection.
+        ("LLEN foo\r\nBLPOP foo 0\r\nRPUSH foo never\r\n", ":0\r\n"),
+        ("LLEN foo\r\nBLPOP bar 0\r\nRPUSH foo never\r\n", ":0\r\n"),
+        ("LLEN foo\r\n", ":0\r\n"),
+    ];
+    for node in [2, 0] {
+        for (requests, replies) in cases {
+            let mut client = cluster.nodes[node].client();
+            client.send_raw(requests.as_bytes()).unwrap();
+            assert_eq!(
+                String::from_utf8(client.finish()).unwrap(),
+                replies,
+                "{requests}"
+            );
+        }
+    }
+    wait_blocked(&cluster.nodes[2], "0");
+}

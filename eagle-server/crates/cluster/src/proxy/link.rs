@@ -23,6 +23,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// How long an unused link is kept.
@@ -139,6 +140,11 @@ impl Link {
     /// Sends encoded requests.
     pub async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.wire.client.send(bytes).await
+    }
+
+    /// Tells the other node that no more requests come. Replies can still arrive.
+    pub async fn close_sending_side(&mut self) -> io::Result<()> {
+        self.wire.client.stream.shutdown().await
     }
 
     /// The next reply. This may be cancelled and called again.

@@ -146,7 +146,7 @@ fn hscan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
                     pairs.push((field, value));
                 }
             })
-        });
+        })?;
     }
     cx.out.array(2);
     cx.out.bulk_display(next);

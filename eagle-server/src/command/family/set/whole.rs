@@ -88,7 +88,7 @@ fn sscan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
                     members.push(member);
                 }
             })
-        });
+        })?;
     }
     cx.out.array(2);
     cx.out.bulk_display(next);

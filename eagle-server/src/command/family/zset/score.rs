@@ -202,7 +202,7 @@ fn zscan(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
                     members.push((member, score));
                 }
             })
-        });
+        })?;
     }
     cx.out.array(2);
     cx.out.bulk_display(next);

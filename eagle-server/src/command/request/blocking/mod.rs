@@ -48,6 +48,7 @@
 //! since it blocked, the setting may have changed, or the shard may have stalled and recovered.
 
 mod abroad;
+mod half_closed;
 mod overfull;
 mod parked;
 mod partial;
@@ -55,6 +56,7 @@ mod role;
 mod timeout;
 
 pub use abroad::Abroad;
+pub use half_closed::end_half_closed;
 pub use overfull::{end_overfull, is_overfull};
 pub(crate) use parked::{ParkedWait, Timeouts};
 pub(in crate::command) use partial::Partial;
@@ -312,6 +314,11 @@ impl Blocked {
             wait: Wait::Elsewhere(Box::pin(wait)),
             is_silent: false,
         }
+    }
+
+    /// Whether the wait may be at another node.
+    pub fn may_be_elsewhere(&self) -> bool {
+        matches!(self.wait, Wait::Elsewhere(_))
     }
 
     /// What the client gets in the end.

@@ -76,10 +76,9 @@ impl Dispatch<'_, '_> {
             return flow;
         }
         let is_broadcast = session.info.caching.flags().has(CachingFlags::BCAST);
-        let hides_keys = |command: &Request<'_>| command.entry.runs_script() && !command.has_keys();
-        let are_known = is_broadcast
-            || self.batch.config.dialect().scripts_track_declared_keys
-            || !request.commands().iter().any(hides_keys);
+        // Any script may read keys that it has not declared.
+        let hides_keys = |command: &Request<'_>| command.entry.runs_script();
+        let are_known = is_broadcast || !request.commands().iter().any(hides_keys);
         let has_moved = course(node, &session.order) != Some(before);
         let elsewhere = keys().filter(|key| has_moved || !is_here(key));
         let tracked = TrackedKeys {

@@ -8,7 +8,8 @@
 //! - the owner's answer. MOVED and ASK are followed, with the time that is left;
 //! - CLIENT UNBLOCK: the owner is told to end the wait, and if it has served the client just before, that is the answer.
 //!   Nothing is taken off a list and lost;
-//! - the end of the client's connection: the link is closed, which ends the wait at the owner;
+//! - the end of the client's connection: the link's sending side is closed, which ends the wait at the owner. If the owner could answer
+//!   at once, the client still gets that answer;
 //! - the loss of the link, or the failure of the owner, or of the cluster: an error;
 //! - a new owner of the slot: the old owner replies MOVED within a moment, or its link is dropped;
 //! - silence of the owner beyond the timeout.
@@ -153,11 +154,17 @@ impl Waiting {
             return WAIT;
         }
         Flow::Blocked(Box::new(Blocked::elsewhere(async move {
-            Answer {
-                reply: self.reply(target).await.into(),
-                closing: false,
-            }
+            self.answer(target).await
         })))
+    }
+
+    /// There is no reply if the client has closed its sending side, and would have had to wait. Its connection then ends.
+    async fn answer(self, target: ForwardTarget) -> Answer {
+        let reply = self.reply(target).await;
+        Answer {
+            closing: reply.is_empty(),
+            reply: reply.into(),
+        }
     }
 
     /// Follows redirections until a node gives the final reply.
@@ -306,7 +313,7 @@ impl Dispatch<'_, '_> {
             if answer.reply.starts_with(b"-MOVED ")
                 && let Some(target) = waiting.owner()
             {
-                answer.reply = waiting.reply(target).await.into();
+                answer = waiting.answer(target).await;
             }
             answer
         })

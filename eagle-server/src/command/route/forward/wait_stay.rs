@@ -59,6 +59,7 @@ impl Waiting {
                 reply = link.receive() => match reply {
                     Ok(_) if skipped > 0 => skipped -= 1,
                     Ok(reply) => return self.arrived(target, link, reply, told).await,
+                    Err(_) if told.as_ref().is_some_and(Bytes::is_empty) => return StayOutcome::Reply(Bytes::new()),
                     Err(error) => {
                         self.abandon(link);
                         return match told {
@@ -68,7 +69,11 @@ impl Waiting {
                     }
                 },
                 answer = notice(self, &mut blocked), if told.is_none() => {
-                    if answer.starts_with(b"-MOVED") {
+                    if answer.is_empty() {
+                        // The client has closed its sending side. If the link cannot do the same, reading from it fails too.
+                        let _ = timeout_at(Instant::now() + MOVE_GRACE, link.close_sending_side()).await;
+                        limit = Some(Instant::now() + time_max);
+                    } else if answer.starts_with(b"-MOVED") {
                         match self.owner() {
                             Some(at) if at.peer() == target.peer() => {
                                 blocked = Some(self.register());
@@ -93,6 +98,7 @@ impl Waiting {
                 () = sleep_until(limit.unwrap_or(far)), if limit.is_some() => {
                     self.abandon(link);
                     return match told {
+                        Some(told) if told.is_empty() => StayOutcome::Reply(told),
                         Some(told) if is_read && told.starts_with(b"-MOVED") => match self.owner() {
                             Some(owner) => StayOutcome::Sent(owner, told),
                             None => StayOutcome::Reply(Bytes::from(format!("-{UNBOUND}\r\n"))),
