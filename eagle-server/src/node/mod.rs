@@ -9,6 +9,7 @@ pub mod cursors;
 pub mod debug_sleep;
 pub mod files;
 mod foreign_keys;
+mod interrupted_slots;
 pub mod lasting_slots;
 mod later_counts;
 pub mod measurements;

@@ -2,6 +2,7 @@
 
 use super::Node;
 use super::foreign_keys::ForeignKeys;
+use super::interrupted_slots::InterruptedSlots;
 use super::process::EXTRA_THREADS_MAX;
 use crate::pubsub::RemoteListeners;
 use bytes::Bytes;
@@ -25,6 +26,7 @@ pub struct Peers {
     /// Clients that keep copies of keys of other nodes.
     pub caching_clients: RemoteListeners,
     pub slots_in_transfer: Arc<SlotsInTransfer>,
+    pub(crate) interrupted_slots: InterruptedSlots,
     /// Limits how many extra threads run MIGRATE.
     pub transfer_threads: Semaphore,
     /// Connections that MIGRATE keeps open for reuse.
@@ -43,6 +45,7 @@ impl Default for Peers {
             event_listeners: Default::default(),
             caching_clients: Default::default(),
             slots_in_transfer: Default::default(),
+            interrupted_slots: Default::default(),
             transfer_threads: Semaphore::new(EXTRA_THREADS_MAX),
             migrate_sockets_kept: Default::default(),
             foreign_keys: Default::default(),

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::lossless::served;
+use crate::lost_data::cut_power;
 use eagledb_tests::replicas::wait_online;
 use eagledb_tests::{Cluster, Kind, Launch, Reply, wait_until};
 use rustix::process::Signal;
@@ -142,5 +144,106 @@ fn with_lossless_failover_a_moved_key_stays_reachable_and_a_deleted_one_stays_de
     cluster.nodes[absent].start();
     for replica in [0, absent] {
         wait_open(&cluster, replica, "");
+    }
+}
+
+/// With `cluster-lossless no`, and without a TIMEOUT.
+#[test]
+fn a_replica_redirects_reads_of_a_moved_key_however_it_has_synchronised() {
+    let launch = Launch::eagledb().option("repl-diskless-sync-delay", "0");
+    let launch = launch.option("cluster-lossless", "no");
+    let mut cluster = Cluster::create(vec![launch.clone(); 3]);
+    let [linked, away, emptied] = [(); 3].map(|()| cluster.add_replica(launch.clone(), 0));
+    at(&cluster, 0, "MSET {b}gone 1 {b}left 1").assert_ok();
+    assert_eq!(at(&cluster, 0, "WAIT 3 0").int(), 3);
+    cluster.nodes[away].kill9();
+    cut_power(&mut cluster.nodes[emptied]);
+    for (node, action, other) in [(1, "IMPORTING", 0), (0, "MIGRATING", 1)] {
+        let line = format!("CLUSTER SETSLOT {SLOT} {action} {}", cluster.id(other));
+        at(&cluster, node, &line).assert_ok();
+    }
+    let port = cluster.nodes[1].port();
+    at(
+        &cluster,
+        0,
+        &format!("MIGRATE 127.0.0.1 {port} {{b}}gone 0 30000"),
+    )
+    .assert_ok();
+    let asked = format!("ASK {SLOT} {}", cluster.nodes[1].address());
+    for replica in [linked, away, emptied] {
+        if replica != linked {
+            cluster.nodes[replica].start();
+        }
+        let mut client = cluster.nodes[replica].client();
+        client.call(&["READONLY"]).assert_ok();
+        wait_until("the redirection", PATIENCE, || {
+            let replies = client.pipeline(&vec![vec!["GET", "{b}gone"]; 1000]);
+            assert!(!replies.iter().any(Reply::is_nil), "node {replica}");
+            replies[0].error().as_ref() == Some(&asked)
+        });
+    }
+    cluster.nodes[0].kill9();
+    at(&cluster, linked, "CLUSTER FAILOVER TAKEOVER").assert_ok();
+    assert_eq!(
+        served(&cluster.nodes[linked], &["GET", "{b}left"]).text(),
+        "1"
+    );
+    assert_eq!(at(&cluster, linked, "GET {b}gone").error(), Some(asked));
+}
+
+#[test]
+fn a_key_that_an_interrupted_migrate_has_left_at_both_nodes_does_not_return() {
+    for failure in ["timeout", "restart", "failover"] {
+        let launch = Launch::eagledb().option("repl-diskless-sync-delay", "0");
+        let mut cluster = Cluster::create(vec![launch.clone(); 3]);
+        let replica = cluster.add_replica(launch, 0);
+        at(&cluster, 0, "MSET {b}twin 1 {b}other 1").assert_ok();
+        for (node, action, other) in [(1, "IMPORTING", 0), (0, "MIGRATING", 1)] {
+            let line = format!(
+                "CLUSTER SETSLOT {SLOT} {action} {} TIMEOUT 0",
+                cluster.id(other)
+            );
+            at(&cluster, node, &line).assert_ok();
+        }
+        assert_eq!(at(&cluster, 0, "DEL {b}other").int(), 1);
+
+        // The target gets the key, but answers too late.
+        let port = cluster.nodes[1].port();
+        let migrate =
+            |timeout_ms| format!("MIGRATE 127.0.0.1 {port} {{b}}twin 0 {timeout_ms} REPLACE");
+        cluster.nodes[1].signal(Signal::STOP);
+        assert!(
+            at(&cluster, 0, &migrate(200))
+                .expect_error()
+                .starts_with("IOERR")
+        );
+        cluster.nodes[1].signal(Signal::CONT);
+        let source = if failure == "failover" { replica } else { 0 };
+        if failure != "timeout" {
+            cluster.nodes[0].kill9();
+        }
+        match failure {
+            "restart" => cluster.nodes[0].start(),
+            "failover" => at(&cluster, replica, "CLUSTER FAILOVER TAKEOVER").assert_ok(),
+            _ => {}
+        }
+
+        served(&cluster.nodes[source], &["SET", "{b}twin", "2"]).assert_ok();
+        for line in ["DEL {b}twin", "PEXPIRE {b}twin 60000", "GETDEL {b}twin"] {
+            let refusal = at(&cluster, source, line).expect_error();
+            assert!(refusal.starts_with("TRYAGAIN"), "{failure}: {refusal}");
+        }
+        let transaction = [
+            vec!["MULTI"],
+            vec!["INCR", "{b}twin"],
+            vec!["DEL", "{b}twin"],
+            vec!["EXEC"],
+        ];
+        let replies = cluster.nodes[source].client().pipeline(&transaction);
+        assert!(replies[3].error().is_some(), "{replies:?}");
+        at(&cluster, source, &migrate(30_000)).assert_ok();
+        let mut target = cluster.nodes[1].client();
+        target.call(&["ASKING"]).assert_ok();
+        assert_eq!(target.call(&["GETDEL", "{b}twin"]).text(), "2");
     }
 }

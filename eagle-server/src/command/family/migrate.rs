@@ -20,7 +20,9 @@ use crate::node::{Node, Thread};
 use eagle_base::clock::unix_ms;
 use eagle_base::config::special::EventClasses;
 use eagle_base::propagation::Stream;
-use eagle_cluster::migrate::{Credentials, Item, SlotClaim, Target, Transfer, TransferError};
+use eagle_cluster::migrate::{
+    Credentials, Item, Report, SlotClaim, Target, Transfer, TransferError,
+};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::{Access, KeyInfo, View, Worker, key_slot};
 use eagle_rdb::Compression;
@@ -302,6 +304,7 @@ fn migrate_now(cx: &mut Context<'_>, transfer: Transfer, copy: bool) -> Outcome 
         thread.ok()?.join().ok().flatten()
     });
     let report = report.ok_or(BROKEN_OFF)?;
+    note_twins(cx.node, &transfer, &report, copy);
     let db = cx.db();
     let mut words: Vec<&[u8]> = vec![b"DEL"];
     if !copy {
@@ -323,6 +326,19 @@ fn migrate_now(cx: &mut Context<'_>, transfer: Transfer, copy: bool) -> Outcome 
             reply_error(cx.thread, cx.out, &error);
             Ok(Flow::Done)
         }
+    }
+}
+
+/// Records the slots of a transfer if it may have left a key at both nodes.
+fn note_twins(node: &Node, transfer: &Transfer, report: &Report, copy: bool) {
+    let may_have_twins = match &report.error {
+        Some(TransferError::Write | TransferError::Read) => true,
+        Some(TransferError::Refused(text)) if text.starts_with("BUSYKEY") => true,
+        _ => copy,
+    };
+    if may_have_twins && node.cluster.is_some() {
+        let slots = transfer.items.iter().map(|item| key_slot(&item.key));
+        node.peers.interrupted_slots.add(slots);
     }
 }
 
@@ -377,6 +393,7 @@ impl MoveOut {
             return Ok(b"+NOKEY\r\n");
         }
         let report = transfer.run(&thread.migrate_sockets, unix_ms).await;
+        note_twins(node, &transfer, &report, claim.is_none());
         let removed = match claim {
             None => Ok(()),
             Some(claim) => {

@@ -1,7 +1,7 @@
 //! Calling the handler of a command, with its statistics, MONITOR, its effects, and undoing it if it fails. All
 //! commands come here, including those of transactions and scripts.
 
-use super::{full_pool, shown};
+use super::{full_pool, shown, twin_keys};
 use crate::command::notify::account::account_slow;
 use crate::command::request::Request;
 use crate::command::request::args::Args;
@@ -228,6 +228,14 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, start: Start<'_>) -> Flow
 
 #[inline(always)]
 fn call_handler(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
+    if cx.node.peers.interrupted_slots.any() {
+        return twin_keys::guard(cx, request, call_unguarded);
+    }
+    call_unguarded(cx, request)
+}
+
+#[inline(always)]
+fn call_unguarded(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
     // A request that can no longer be refused as a whole runs to its end, as in Redis.
     if request.entry.is(Traits::BUDGETED) && cx.may_abort() {
         return call_within_budget(cx, request);

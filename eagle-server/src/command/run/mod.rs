@@ -28,3 +28,4 @@ pub(in crate::command) mod serve;
 mod shown;
 pub(in crate::command) mod transaction;
 pub(in crate::command) mod turn;
+mod twin_keys;

@@ -1,5 +1,5 @@
-//! CLUSTER SETSLOT, which Valkey sends to the replicas before it applies it: a failover then loses no move that is half
-//! done. So it is here in Valkey's dialect, with lossless failover, and if the command has a TIMEOUT.
+//! CLUSTER SETSLOT. As in Valkey, it goes to the replicas before it applies here. So they redirect reads of keys that have left, and a
+//! failover loses no move that is half done.
 
 use super::order::{order, take_slots};
 use super::{O_1, cluster, docs, refused};
@@ -8,7 +8,6 @@ use crate::command::request::blocking::milliseconds;
 use crate::command::request::context::{Context, Flow, Hold, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Command, Scope};
-use crate::command::service::moves;
 use crate::command::service::replication::primary::ask_for_acks;
 use crate::repl::{Phase, Replica};
 use crate::session::{Origin, ToldReplicas};
@@ -70,21 +69,19 @@ fn setslot(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         Some(timeout) => milliseconds(timeout, steady_ms())?,
         None => Some(steady_ms() + TIMEOUT_MS),
     };
-    if timeout.is_some() || moves::shares_open_slots(cx.node) {
-        // Redis's tools expect no NOREPLICAS. Under lossless failover, a replica that lacks this command is not elected.
-        let may_refuse = timeout.is_some() || cx.config.dialect().sends_set_slot_to_replicas;
-        let told = told.filter(|told| told.request == in_stream(slot, action));
-        let told = match told {
-            None => tell_replicas(cx, slot, action, until_ms)?,
-            Some(told) => Some(*told),
-        };
-        if let Some(flow) = told
-            .map(|told| wait_for_replicas(cx, told, may_refuse))
-            .transpose()?
-            .flatten()
-        {
-            return Ok(flow);
-        }
+    // Redis's tools expect no NOREPLICAS. Under lossless failover, a replica that lacks this command is not elected.
+    let may_refuse = timeout.is_some() || cx.config.dialect().sends_set_slot_to_replicas;
+    let told = told.filter(|told| told.request == in_stream(slot, action));
+    let told = match told {
+        None => tell_replicas(cx, slot, action, until_ms)?,
+        Some(told) => Some(*told),
+    };
+    if let Some(flow) = told
+        .map(|told| wait_for_replicas(cx, told, may_refuse))
+        .transpose()?
+        .flatten()
+    {
+        return Ok(flow);
     }
     take_slots(cx, |state, view, now_ms| {
         state.set_slot(slot, action, |slot| keys_in(view, slot), now_ms)
@@ -121,7 +118,8 @@ fn count_replicas(cx: &Context<'_>, counts: impl Fn(&Replica) -> bool) -> usize 
         .count()
 }
 
-/// Sends the command to the replicas, unless it would be refused here, or there are none.
+/// Sends the command to the replicas, unless it would be refused here, or there are none. A replica that is not connected finds it in
+/// the backlog, before the deletions of the keys that move.
 fn tell_replicas(
     cx: &Context<'_>,
     slot: &[u8],
@@ -129,7 +127,9 @@ fn tell_replicas(
     until_ms: Option<u64>,
 ) -> Result<Option<ToldReplicas>, CommandError> {
     let replicas = count_replicas(cx, |_| true);
-    if replicas == 0 {
+    let topology = cluster(cx)?.topology();
+    let mut primaries = topology.nodes().map(|(_, node)| node.primary);
+    if replicas == 0 && !primaries.any(|primary| primary == Some(topology.myself())) {
         return Ok(None);
     }
     let checked = cluster(cx)?

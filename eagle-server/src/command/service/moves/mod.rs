@@ -34,7 +34,8 @@ mod watch;
 
 pub(in crate::command) use begin::{begin, forget_ended, has_keys, keep};
 pub(in crate::command) use libraries::dump_libraries;
-pub(in crate::command) use open_slots::shares_open_slots;
+pub(crate) use open_slots::note_interruption;
+pub(in crate::command) use open_slots::open_slot_notes;
 pub(in crate::command) use pause::paused_slot;
 pub(in crate::command) use replicas::{announce, change_copies, hear_ping, hear_snapshot};
 pub(crate) use watch::pause_restored;

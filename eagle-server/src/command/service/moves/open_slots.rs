@@ -1,9 +1,9 @@
-//! Telling a new replica which slots are being moved key by key, if this node sends CLUSTER SETSLOT to replicas.
+//! Telling a new replica which slots are being moved key by key.
 //!
-//! A replica that was not there at the time lacks these commands, and so does a former primary. If it were elected, it would
-//! answer for keys that have left, or send clients away from keys that have arrived. So the commands are sent again.
+//! A replica that was not there at the time lacks the commands CLUSTER SETSLOT, and so does a former primary. It would answer
+//! for keys that have left, or send clients away from keys that have arrived. So a snapshot names the open slots, and the commands are sent
+//! again.
 
-use crate::command::service::lossless_settings;
 use crate::node::Node;
 use crate::repl::Phase;
 use crate::session::PausedBy;
@@ -11,24 +11,45 @@ use eagle_base::clock::steady_ms;
 use eagle_base::propagation::request;
 use eagle_cluster::Cluster;
 use eagle_cluster::config_file::OpenSlot;
+use eagle_persist::snapshot::Notes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Whether replicas get each CLUSTER SETSLOT, also one without a TIMEOUT.
-pub(in crate::command) fn shares_open_slots(node: &Node) -> bool {
-    node.dialect().sends_set_slot_to_replicas
-        || lossless_settings::is_on(&node.config.load())
-        || (node.cluster.as_ref()).is_some_and(|cluster| cluster.gate().is_on())
+/// The name of a snapshot's auxiliary field for one open slot. Its value has the arguments of CLUSTER SETSLOT.
+const NOTE: &str = "eagledb-open-slot";
+
+/// The open slots, for a snapshot that goes to replicas. Without them, a replica would report moved keys as missing until it is told.
+pub(in crate::command) fn open_slot_notes(node: &Node) -> Notes {
+    let open = (node.cluster.iter()).flat_map(|cluster| cluster.look(|state| state.open_slots()));
+    let note = |(slot, end)| {
+        let value = match end {
+            OpenSlot::MigratingTo(id) => format!("{slot} MIGRATING {id}"),
+            OpenSlot::ImportingFrom(id) => format!("{slot} IMPORTING {id}"),
+        };
+        (NOTE, value)
+    };
+    open.map(note).collect()
 }
 
-/// Closes all slots at a replica that has loaded a snapshot, and so may have missed the end of a move. Its primary sends the open ones again.
-pub(super) fn forget(node: &Node, cluster: &Arc<Cluster>) {
-    if shares_open_slots(node) {
-        cluster.act(|state, now_ms| {
-            for slot in state.open_slots().into_keys() {
-                state.follow_set_slot(slot.to_string().as_bytes(), &[b"STABLE"], now_ms);
+/// Replaces a replica's open slots by those in the notes of the snapshot that it has loaded. It may have missed the end of a move.
+pub(super) fn adopt(cluster: &Arc<Cluster>, notes: &[(Vec<u8>, Vec<u8>)]) {
+    cluster.act(|state, now_ms| {
+        for slot in state.open_slots().into_keys() {
+            state.follow_set_slot(slot.to_string().as_bytes(), &[b"STABLE"], now_ms);
+        }
+        for (_, value) in notes.iter().filter(|(name, _)| name == NOTE.as_bytes()) {
+            if let [slot, action @ ..] = &Vec::from_iter(value.split(|byte| *byte == b' '))[..] {
+                state.follow_set_slot(slot, action, now_ms);
             }
-        });
+        }
+    });
+}
+
+/// Records that a MIGRATE of any open slot may have been interrupted. Call this when the node starts, or becomes a primary.
+pub(crate) fn note_interruption(node: &Node) {
+    if let Some(cluster) = &node.cluster {
+        let open = cluster.look(|state| state.open_slots());
+        node.peers.interrupted_slots.add(open.into_keys());
     }
 }
 
@@ -46,11 +67,10 @@ impl Repeated {
     /// Sends the open slots if there is a new replica, and changes of the slots that were sent before.
     pub fn renew(&mut self, node: &Node, cluster: &Cluster) {
         // During a failover the stream must not grow, as its length has been announced.
-        if !shares_open_slots(node)
-            || node
-                .clients
-                .pause
-                .is_asked_by(PausedBy::Failover, steady_ms())
+        if node
+            .clients
+            .pause
+            .is_asked_by(PausedBy::Failover, steady_ms())
         {
             return;
         }

@@ -80,12 +80,13 @@ pub(in crate::command) fn hear_ping(node: &Node, session: &Session, message: &[u
     }
 }
 
-/// Takes the imports in progress from the notes of a snapshot that this node's primary has sent. Only Valkey's has any.
+/// Takes the open slots and the imports in progress from the notes of a snapshot that this node's primary has sent. Only Valkey's has
+/// imports.
 pub(in crate::command) fn hear_snapshot(node: &Node, notes: &[(Vec<u8>, Vec<u8>)]) {
     let Some(cluster) = &node.cluster else {
         return;
     };
-    super::open_slots::forget(node, cluster);
+    super::open_slots::adopt(cluster, notes);
     let imports = notes.iter().filter(|(name, _)| name == IMPORT_NOTE);
     let imports = imports.filter_map(|(_, value)| {
         let (name, ranges) = str::from_utf8(value).ok()?.split_once(' ')?;

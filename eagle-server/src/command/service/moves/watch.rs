@@ -94,6 +94,7 @@ pub fn watch(node: &Arc<Node>, stop: &AtomicBool) {
         round += 1;
         announce_anew(node, cluster, &mut replicas);
         open_slots.renew(node, cluster);
+        (node.peers.interrupted_slots).forget_closed(&cluster.topology());
         listing.renew(node, cluster);
         announce(node, cluster);
         let jobs_max = node
