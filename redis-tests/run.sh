@@ -27,8 +27,8 @@ set -euo pipefail
 binary=${EAGLEDB_BIN:-$(dirname "$0")/../target/release/eagledb}
 [[ $binary != */* ]] || binary=$(realpath -s "$binary")
 cd "$(dirname "$0")"
-# The suites expect Redis's default.
-export EAGLEDB_DEFAULTS="appendonly no${EAGLEDB_DEFAULTS:+$'\n'$EAGLEDB_DEFAULTS}"
+# The suites expect Redis's defaults.
+export EAGLEDB_DEFAULTS=$'cluster-lossless no\nreplica-serve-before-sync yes\nreplica-accept-data-loss yes\n'"appendonly no${EAGLEDB_DEFAULTS:+$'\n'$EAGLEDB_DEFAULTS}"
 file_seconds_max=900
 port_base=${REDIS_TESTS_PORT:-10500}
 modes=(standalone nodebug service cluster namespace proxy replica internal tls legacy-cluster sentinel)

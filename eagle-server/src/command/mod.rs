@@ -40,7 +40,7 @@ pub(crate) use request::types::register as register_types;
 pub use route::forward::serve_relay;
 pub use run::batch::Batch;
 pub(crate) use service::key_names;
-pub(crate) use service::replication::{ancestry, fsync_claim, kept_copy};
+pub(crate) use service::replication::{ancestry, fsync_claim, kept_copy, lost_data};
 pub use service::replication::{follow, primary as replication};
 pub use service::{append_log, ending, evict, headroom, health, key_sizes, pool_file};
 pub(crate) use service::{

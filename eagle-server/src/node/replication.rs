@@ -3,7 +3,7 @@
 use super::archiving::Archiving;
 use crate::repl::ancestry::Ancestry;
 use crate::repl::setup::OwnSetup;
-use crate::repl::{Failover, Following, History, Replicas, Syncs};
+use crate::repl::{Doubts, Failover, Following, History, Replicas, Syncs};
 use eagle_base::clock::steady_s;
 use eagle_core::store::Keyspace;
 use parking_lot::{Mutex, MutexGuard};
@@ -15,6 +15,8 @@ pub struct Replication {
     pub history: History,
     /// The primary this node follows, if any.
     pub following: Following,
+    /// Why this node does not know whether a key exists, if it does not.
+    pub(crate) doubt: Doubts,
     /// The state of FAILOVER.
     pub failover: Failover,
     /// The replicas of this node.
@@ -49,6 +51,7 @@ impl Replication {
             history: History::open(keyspace),
             replicas: Arc::new(Replicas::new(steady_s())),
             following: Default::default(),
+            doubt: Default::default(),
             failover: Default::default(),
             syncs: Default::default(),
             archiving: Default::default(),

@@ -1,5 +1,6 @@
 //! Records where the node's data came from at startup, and at which replication position it was.
 
+use eagle_base::clock::steady_ms;
 use eagle_base::position::{Cause, Position};
 use std::sync::OnceLock;
 
@@ -8,6 +9,18 @@ pub(crate) struct Start {
     cause: OnceLock<Cause>,
     position: OnceLock<Position>,
     files_end: OnceLock<FilesEnd>,
+    data: OnceLock<(StartData, u64)>,
+}
+
+/// What the node's data were at startup.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StartData {
+    /// Its pool or its append-only files, which lack at most the writes of the last seconds.
+    Recent,
+    /// Its own last snapshot, or nothing.
+    Old,
+    /// A snapshot that an administrator has brought.
+    Brought,
 }
 
 /// The end of the replication stream in the append-only files.
@@ -27,6 +40,15 @@ impl Start {
 
     pub fn note_cause(&self, cause: Cause) {
         self.cause.get_or_init(|| cause);
+    }
+
+    /// Returns what the data were at startup, and when they were ready ([`steady_ms`]). Returns `None` until they are loaded.
+    pub fn data(&self) -> Option<(StartData, u64)> {
+        self.data.get().copied()
+    }
+
+    pub fn note_data(&self, data: StartData) {
+        self.data.get_or_init(|| (data, steady_ms()));
     }
 
     /// Returns the replication position of the snapshot or the append-only files that were loaded at startup, if any were loaded.

@@ -27,6 +27,7 @@ use crate::command::own_files;
 use crate::command::saving::{self, Present};
 use crate::node::Node;
 use crate::node::repair::{Origin, Replacement};
+use crate::node::start::StartData;
 use append_only::Files;
 pub use damaged::refusal;
 use eagle_base::config::{Config, Live};
@@ -89,6 +90,8 @@ pub struct Snapshot {
     path: PathBuf,
     fingerprint: [u8; 16],
     replaces_pool: bool,
+    /// False if it is the last snapshot that this server has written.
+    is_brought: bool,
 }
 
 /// Opens the pool and decides what to load. If `repair` is given, the pool is damaged, and a new one is filled from that source.
@@ -331,6 +334,7 @@ fn choose(
                 path: path.clone(),
                 fingerprint,
                 replaces_pool: !is_new,
+                is_brought: is_own != Some(true),
             }));
         }
     }
@@ -382,6 +386,14 @@ impl Source {
         match self {
             Source::Snapshot(snapshot) => snapshot.replaces_pool,
             Source::Files(files) => files.replace_pool,
+        }
+    }
+
+    pub(crate) fn start_data(&self) -> StartData {
+        match self {
+            Source::Snapshot(snapshot) if snapshot.is_brought => StartData::Brought,
+            Source::Snapshot(_) => StartData::Old,
+            Source::Files(_) => StartData::Recent,
         }
     }
 

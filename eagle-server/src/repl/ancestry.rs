@@ -9,6 +9,13 @@ use std::fmt;
 /// The capability that a replica announces with `REPLCONF capa`. A primary that knows this capability replies with its [`Ancestry`].
 pub(crate) const CAPABILITY: &[u8] = b"eagledb-ancestry";
 
+/// The option of REPLCONF with which a replica says that it has writes which its primary has lost. The value is `all` if the two have no
+/// history in common, and `some` otherwise. The primary replies [`HELD`] if it has stopped serving clients, and `OK` if it goes on.
+pub(crate) const LOST_DATA: &[u8] = b"lost-data";
+
+/// The word for [`Ancestry::is_held`], in the file and in a reply.
+pub(crate) const HELD: &str = "HELD";
+
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Ancestry {
     /// A random number that replicas inherit from their primary. Equal numbers show that two nodes have replicated the same data, even
@@ -29,6 +36,8 @@ pub(crate) struct Ancestry {
     /// True if the data had to be saved to a separate file before a full synchronisation, and saving has failed. Until it succeeds, nothing
     /// may replace the data.
     pub must_keep: bool,
+    /// True if this primary serves no clients, because it has lost data that a replica still has.
+    pub is_held: bool,
 }
 
 impl Ancestry {
@@ -43,6 +52,7 @@ impl Ancestry {
             shard: shard?,
             is_reloaded: origin? == pool?,
             must_keep: accepted? == 0,
+            is_held: words.next() == Some(HELD),
         })
     }
 
@@ -85,7 +95,11 @@ impl fmt::Display for Ancestry {
         ] {
             write!(out, "{number:x} ")?;
         }
-        self.position.fmt(out)
+        self.position.fmt(out)?;
+        match self.is_held {
+            true => write!(out, " {HELD}"),
+            false => Ok(()),
+        }
     }
 }
 
@@ -107,13 +121,14 @@ mod tests {
     }
 
     #[test]
-    fn the_file_keeps_both_flags() {
+    fn the_file_keeps_its_flags() {
         for (is_reloaded, must_keep) in [(false, false), (false, true), (true, false), (true, true)]
         {
             let ancestry = Ancestry {
                 pool: 7,
                 is_reloaded,
                 must_keep,
+                is_held: is_reloaded && must_keep,
                 ..sent_part()
             };
             let text = ancestry.to_string();

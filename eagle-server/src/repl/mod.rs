@@ -2,6 +2,7 @@
 //! is a replica.
 
 pub(crate) mod ancestry;
+mod doubt;
 mod failover;
 mod feed;
 pub mod follow;
@@ -18,6 +19,7 @@ mod sync;
 mod transfer;
 mod unsent;
 
+pub(crate) use doubt::{Doubt, Doubts};
 pub use failover::{Failover, Handover, HandoverPhase};
 pub use feed::{Feed, Start};
 pub use follow::{Following, Link, LinkPhase, OwnKey, Recast};

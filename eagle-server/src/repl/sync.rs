@@ -260,12 +260,14 @@ pub struct Job<'a> {
 }
 
 impl Job<'_> {
-    /// Writes the snapshot and sends it to all members.
-    pub fn run(&self) -> io::Result<()> {
+    /// Writes the snapshot and sends it to all members. `more_notes` is called once the content is fixed, and returns further AUX fields.
+    pub fn run(&self, more_notes: impl FnOnce() -> Notes) -> io::Result<()> {
         if self.batch.is_diskless {
-            return self.run_diskless(|| Ok(()));
+            self.send_as_written(|| Ok(more_notes()))?;
+            self.end(End::Marked);
+            return Ok(());
         }
-        self.send_file()?;
+        self.send_file(more_notes)?;
         self.end(End::Counted);
         Ok(())
     }
@@ -275,7 +277,7 @@ impl Job<'_> {
         &self,
         after_cut: impl FnOnce() -> io::Result<()>,
     ) -> io::Result<()> {
-        self.send_as_written(after_cut)?;
+        self.send_as_written(|| after_cut().map(|()| Notes::new()))?;
         self.end(End::Marked);
         Ok(())
     }
@@ -292,11 +294,11 @@ impl Job<'_> {
         }
     }
 
-    fn send_as_written(&self, after_cut: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    fn send_as_written(&self, after_cut: impl FnOnce() -> io::Result<Notes>) -> io::Result<()> {
         let mark = random_hex_id();
         let at_cut = |snapshot: &Snapshot<'_>| {
-            after_cut()?;
-            let notes = self.open_transfers(snapshot)?;
+            let more_notes = after_cut()?;
+            let notes = [self.open_transfers(snapshot)?, more_notes].concat();
             self.push(Bytes::from(format!("$EOF:{mark}\r\n")), true);
             Ok(notes)
         };
@@ -318,9 +320,10 @@ impl Job<'_> {
         hand_on(&self.batch.members, &rest.into(), progress)
     }
 
-    fn send_file(&self) -> io::Result<()> {
+    fn send_file(&self, more_notes: impl FnOnce() -> Notes) -> io::Result<()> {
         let file = BufWriter::with_capacity(256 << 10, nameless(&self.dir)?);
-        let at_cut = |snapshot: &Snapshot<'_>| self.open_transfers(snapshot);
+        let at_cut =
+            |snapshot: &Snapshot<'_>| Ok([self.open_transfers(snapshot)?, more_notes()].concat());
         let pause = |_: &mut BufWriter<File>| self.look_for_members().map(|()| None);
         let (form, progress) = (self.form_and_modules(), self.progress);
         let (file, left_out) = snapshot::stream_for(

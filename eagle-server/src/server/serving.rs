@@ -6,6 +6,7 @@ use crate::command::{append_log, own_files, replacement, unclean_pool};
 use crate::net::{Listener, Listening, Pool};
 use crate::node::Node;
 use crate::node::repair::{Origin, Replacement};
+use crate::node::start::StartData;
 use crate::opening::Source;
 use crate::server::directives::follow_cluster_config;
 use crate::server::service_manager::ServiceManager;
@@ -61,8 +62,16 @@ pub(super) async fn serve_until_shutdown(
         let is_restore = replaces_pool || node.repair().with(is_flushed) == Some(true);
         command::ancestry::begin_new_pool(node, data_source, is_restore);
     }
+    let start_data = match &source {
+        Some(source) => source.start_data(),
+        None if data_source == DataSource::Pool => StartData::Recent,
+        None => StartData::Old,
+    };
+    command::lost_data::before_loading(node, start_data);
     let mut loading = pin!(async {
         let outcome = make_ready(node, source, superseded).await;
+        command::lost_data::after_loading(node, start_data);
+        command::follow::note_loaded(node);
         command::sharing::hold_clients(node);
         outcome
     });
@@ -93,6 +102,7 @@ pub(super) async fn serve_until_shutdown(
                     .map_err(|error| format!("Can't start the keyspace thread: {error}"))?,
             );
             command::moves::pause_restored(node);
+            command::moves::note_interruption(node);
             if let Some(bus) = bus {
                 tasks.spawn(super::lossless::start(
                     node,

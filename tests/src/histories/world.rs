@@ -107,6 +107,9 @@ impl World {
             .option("appendonly", fsync)
             .option("appendfsync", "always")
             .option("repl-diskless-sync-delay", "0")
+            // The steps decide which history counts, and the rules look at the data of every node.
+            .option("replica-accept-data-loss", "yes")
+            .option("replica-serve-before-sync", "yes")
             .option("shutdown-timeout", "1");
         self.nodes.push(Node::new(launch, contents));
         self.nodes.last_mut().expect("just added")

@@ -16,18 +16,34 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
-fn launch() -> Launch {
+pub fn launch() -> Launch {
     Launch::eagledb().option("repl-diskless-sync-delay", "0")
 }
 
 /// Starts a primary and its replica without cluster mode. On both, the key `bar` has the value `first`.
-fn pair(primary: Launch, replica: Launch) -> [Server; 2] {
+pub fn pair(primary: Launch, replica: Launch) -> [Server; 2] {
     let primary = primary.start();
     let address = format!("replicaof 127.0.0.1 {}\n", primary.port());
     let replica = replica.config_file(&address).start();
     wait_linked(&replica);
     write(&primary, "first");
     [primary, replica]
+}
+
+/// Waits until a primary that has lost data has learned that from its replica.
+pub fn wait_held(primary: &Server) {
+    wait_until("PING to fail", LONG, || {
+        primary.client().call(&["PING"]).error().is_some()
+    });
+}
+
+/// Lets such a primary go on without its data.
+pub fn release(primary: &Server) {
+    wait_held(primary);
+    primary
+        .client()
+        .call(&["REPLICAOF", "NO", "ONE"])
+        .assert_ok();
 }
 
 pub fn kept(node: &Server) -> Vec<PathBuf> {
@@ -140,8 +156,6 @@ fn a_former_primary_keeps_its_copy_from_a_replica_that_had_not_made_up_for_its_p
         follow(&chained, &replica);
         serve(&replica, &["REPLICAOF", "NO", "ONE"]);
         serve(&replica, &["CLIENT", "UNPAUSE"]);
-        // An ordinary failover gives up this write.
-        serve(&primary, &["SET", "late", "1"]);
         follow(&primary, &replica);
         assert_eq!(has_kept(&primary, "second"), !has_caught_up);
     }
@@ -207,6 +221,35 @@ fn no_copy_is_kept_after_a_failover_from_redis() {
     write(&primary, "abandoned");
     follow(&replica, &sibling);
     assert!(!is_reported(&replica));
+}
+
+#[test]
+fn a_replica_keeps_its_copy_from_a_redis_that_has_returned_empty() {
+    let redis = Launch::redis().option("repl-diskless-sync-delay", "0");
+    let [mut primary, replica] = pair(redis, launch());
+    primary.kill9();
+    primary.start();
+    wait_until("the replica to follow", LONG, || {
+        served(&replica, &["GET", "bar"]).is_nil()
+    });
+    assert!(has_kept(&replica, "first"));
+}
+
+#[test]
+fn a_former_primary_keeps_the_writes_that_a_promoted_redis_lacks() {
+    for has_more in [false, true] {
+        let redis = Launch::redis().option("repl-diskless-sync-delay", "0");
+        let [primary, replica] = pair(launch(), redis);
+        serve(&replica, &["REPLICAOF", "NO", "ONE"]);
+        // This message is no write, but makes a full synchronisation necessary.
+        serve(&primary, &["PUBLISH", "nobody", "hello"]);
+        if has_more {
+            serve(&primary, &["SET", "bar", "abandoned"]);
+        }
+        follow(&primary, &replica);
+        assert_eq!(is_reported(&primary), has_more);
+        assert_eq!(has_kept(&primary, "abandoned"), has_more);
+    }
 }
 
 #[test]
@@ -368,6 +411,7 @@ fn the_fifth_copy_waits_until_one_is_removed() {
         // Remove the primary's record of its history. Then the replica can recognise the primary only by its address.
         let _ = fs::remove_file(primary.dir().join("dump.rdb.ancestry"));
         primary.start();
+        release(&primary);
     }
     refusal(&replica);
     fs::remove_file(&kept(&replica)[0]).unwrap();
@@ -389,6 +433,7 @@ fn a_replica_with_a_full_disk_waits_for_a_decision() {
     disk.fill();
     cut_power(&mut primary);
     primary.start();
+    release(&primary);
     let file = refusal(&replica);
     assert_eq!(served(&replica, &["GET", "bar"]).text(), "first");
     fs::write(file, "").unwrap();
@@ -458,14 +503,28 @@ fn no_copy_is_kept_after_a_power_cut_with_equal_data() {
 }
 
 #[test]
-fn no_copy_is_kept_after_a_failover_or_a_change_of_the_primary() {
+fn a_former_primary_keeps_the_writes_that_a_promotion_gives_up() {
+    for is_restarted in [false, true] {
+        let [mut primary, replica] = pair(launch(), launch());
+        serve(&replica, &["REPLICAOF", "NO", "ONE"]);
+        serve(&primary, &["SET", "bar", "abandoned"]);
+        if is_restarted {
+            primary.kill9();
+            primary.set_option("replicaof", &format!("127.0.0.1 {}", replica.port()));
+            primary.start();
+            wait_linked(&primary);
+        } else {
+            follow(&primary, &replica);
+        }
+        assert!(has_kept(&primary, "abandoned"));
+    }
+}
+
+#[test]
+fn no_copy_is_kept_after_a_failover_without_a_loss_or_a_change_of_the_primary() {
     let [primary, replica] = pair(launch(), launch());
     serve(&replica, &["REPLICAOF", "NO", "ONE"]);
-    serve(&replica, &["SET", "bar", "tried"]);
-    follow(&replica, &primary);
-    assert!(!is_reported(&replica));
-    serve(&replica, &["REPLICAOF", "NO", "ONE"]);
-    serve(&primary, &["SET", "bar", "abandoned"]);
+    serve(&replica, &["SET", "bar", "second"]);
     follow(&primary, &replica);
     let mut other = launch().start();
     cut_power(&mut other);

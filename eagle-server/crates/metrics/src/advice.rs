@@ -36,6 +36,9 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
             "Check the space and the permissions of 'dir', then send BGREWRITEAOF."
         }
         Reason::TooFewReplicas => "Bring the replicas back, or lower min-replicas-to-write.",
+        Reason::DataLost => {
+            "Promote the replica that has the data, or give them up with REPLICAOF NO ONE at this server."
+        }
         Reason::PoolDamaged => {
             "Fail over, or restore a backup, or stop the server and run `eagledb pool salvage`. Then check the disk."
         }

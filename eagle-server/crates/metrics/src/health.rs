@@ -64,6 +64,7 @@ reasons! {
     ClusterDown "cluster_down" "the cluster is down",
     SlotsUnserved "slots_unserved" "slots are not served",
     PrimaryLost "primary_lost" "the primary is not connected",
+    DataLost "data_lost" "the primary has lost data that a replica has",
     PoolDamaged "pool_damaged" "the pool is damaged",
     PoolFull "pool_full" "the pool is full",
     MaxmemoryReached "maxmemory_reached" "maxmemory is reached",

@@ -13,11 +13,12 @@ use crate::command::service::evict::clocks;
 use crate::command::service::replication::ancestry;
 use crate::command::service::replication::failover;
 use crate::command::service::replication::follow;
+use crate::command::service::replication::lost_data;
 use crate::command::service::replication::older_replicas;
 use crate::command::service::replication::primary;
 use crate::command::service::sentinel;
-use crate::repl::ancestry::CAPABILITY;
-use crate::repl::{Feed, Handover, HandoverPhase, Member, Phase, Start, Transfer};
+use crate::repl::ancestry::{CAPABILITY, HELD, LOST_DATA};
+use crate::repl::{Doubt, Feed, Handover, HandoverPhase, Member, Phase, Start, Transfer};
 use crate::session::ADDRESS_BYTES_MAX;
 use eagle_base::clock::{steady_ms, steady_s};
 use eagle_base::config::special::PrimaryAddress;
@@ -109,6 +110,7 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
             "NOMASTERLINK Can't SYNC while not connected with my master",
         ));
     }
+    require_data(cx)?;
     if !cx.out.is_empty() || info.waiting_bytes() > 0 {
         return Err(CommandError::new(
             "ERR SYNC and PSYNC are invalid with pending output",
@@ -198,6 +200,23 @@ fn serve(cx: &mut Context<'_>, from: Option<(&[u8], &[u8], bool)>) -> Outcome {
         primary::start_due(&cx.thread.node);
     }
     Ok(become_replica(cx, feed))
+}
+
+/// Refuses a replica if this primary has lost data, or may have. Replicas try again after this error code.
+fn require_data(cx: &Context<'_>) -> Result<(), CommandError> {
+    let (doubt, offer) = (&cx.node.replication.doubt, &cx.session.offer);
+    match doubt.get() {
+        // An EagleDB replica would have reported the loss by now.
+        Some(Doubt::AwaitsReplicas) if offer.is_eagledb && offer.port != 0 => {
+            doubt.end(Doubt::AwaitsReplicas);
+            Ok(())
+        }
+        Some(Doubt::AwaitsReplicas) if offer.port != 0 => Err(errors::LOADING),
+        Some(Doubt::Lost) => Err(CommandError::new(
+            "LOADING Can't SYNC: this primary has lost data that a replica still has",
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// PSYNC FAILOVER: makes this node the primary in place of the client, whose replication ID is `id`.
@@ -380,6 +399,11 @@ fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
                 acknowledge(cx, value, &words[2 * at + 2..]);
                 return Ok(Flow::Done);
             }
+            LOST_DATA if cx.may_block => {
+                let is_held = lost_data::hear(cx.node, value != b"all");
+                cx.out.simple(if is_held { HELD } else { "OK" });
+                return Ok(Flow::Done);
+            }
             b"clocks" => return clocks::reply(cx, value),
             b"lossless" => return lossless::offer(cx, value),
             // Only replicas reply to this.
@@ -558,6 +582,7 @@ fn replicaof(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             follow::become_primary(node, &node.keyspace.pin());
             asked_by("MASTER MODE enabled");
         }
+        lost_data::release(node);
         return cx.reply_ok();
     }
     if cx.session.info.is_replica.load(Relaxed) {

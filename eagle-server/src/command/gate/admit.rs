@@ -162,7 +162,7 @@ fn refuse_unless_elsewhere(
     request: &Request<'_>,
     error: CommandError,
 ) -> Stop {
-    if routing::awaits_promotion(&batch.thread.node, &error) {
+    if routing::awaits_promotion(&batch.thread.node, &error) || error == gates::NOT_READY {
         Stop::Wait(routing::WAIT)
     } else if is_elsewhere(batch, session, request) {
         Stop::NotHere(error)

@@ -10,6 +10,7 @@ use crate::command::request::spec::{Flags, Traits};
 use crate::command::service::replication::primary::lacks_replicas;
 use crate::command::service::{pool_file, saving};
 use crate::node::Node;
+use crate::repl::Doubt;
 use crate::session::Session;
 use eagle_base::config::Config;
 use std::sync::atomic::Ordering::Relaxed;
@@ -22,8 +23,18 @@ struct Gate {
 
 const STANDBY: CommandError = CommandError::new("READONLY You can't write against a standby.");
 
+const NO_COPY: CommandError =
+    CommandError::new("LOADING This replica has not yet received the data of its primary");
+const DATA_LOST: CommandError = CommandError::new(
+    "MISCONF This primary has lost data that a replica still has. Promote that replica. To go on without those data, send this server \
+     REPLICAOF NO ONE",
+);
+/// The cause ends within moments, so a client's own request waits instead.
+pub(in crate::command) const NOT_READY: CommandError =
+    CommandError::new("LOADING This primary does not know yet whether its data are current");
+
 /// A client learns of the first that refuses. A new gate needs its quick test in [`any_may_be_closed`].
-const GATES: [Gate; 10] = [
+const GATES: [Gate; 12] = [
     Gate {
         applies: |request, _| {
             request.has(Flags::WRITE) && !request.is(Traits::EMPTIES)
@@ -86,6 +97,24 @@ const GATES: [Gate; 10] = [
         },
         refusal: |node, _| node.files.loading.is_shown().then_some(errors::LOADING),
     },
+    Gate {
+        // DBSIZE describes this node, like INFO, and tools watch it while a replica fills.
+        applies: |request, _| {
+            (request.has(Flags::READONLY) || request.has(Flags::WRITE))
+                && !request.has(Flags::STALE)
+                && request.entry.command.name != "dbsize"
+        },
+        refusal: |node, config| match node.replication.doubt.get()? {
+            Doubt::NoCopy => (!config.replication.replica_serve_before_sync).then_some(NO_COPY),
+            Doubt::Outdated | Doubt::AwaitsReplicas => Some(NOT_READY),
+            Doubt::Lost => Some(DATA_LOST),
+        },
+    },
+    // Sentinel takes this answer to PING for a failure, and promotes a replica.
+    Gate {
+        applies: |request, _| request.is(Traits::PROBES_DISK),
+        refusal: |node, _| node.replication.doubt.is(Doubt::Lost).then_some(DATA_LOST),
+    },
 ];
 
 /// Whether only a primary or an archive may be allowed to write here.
@@ -99,6 +128,7 @@ pub(in crate::command) fn any_may_be_closed(node: &Node, config: &Config) -> boo
     node.has_disk_trouble()
         || config.replication.min_replicas_to_write != 0
         || is_follower(node)
+        || node.replication.doubt.any()
         || node.files.loading.is_aside()
         || node.files.loading.is_shown()
 }

@@ -6,6 +6,7 @@ use crate::repl::releases::field;
 use bytes::Bytes;
 use eagle_base::config::Config;
 use eagle_base::config::topic::preset::Preset;
+use eagle_base::position::Position;
 use eagle_cluster::outbound::{configured_auth, needs_no_password};
 use eagle_core::resp::{Reply, ReplyLimits};
 pub use eagle_persist::transfer::AS_VALKEY;
@@ -136,6 +137,14 @@ pub(crate) fn ask_ancestry(wire: &mut Wire) -> io::Result<Option<Ancestry>> {
     Ok(Ancestry::parse_reply(&wire.line()?))
 }
 
+/// Tells the primary that it has lost writes which this replica has: all of them, unless the two `share_history`. Returns true if the
+/// primary has stopped serving its clients.
+pub(crate) fn tell_of_loss(wire: &mut Wire, share_history: bool) -> io::Result<bool> {
+    let extent: &[u8] = if share_history { b"some" } else { b"all" };
+    wire.send(&[&[b"REPLCONF", ancestry::LOST_DATA, extent]])?;
+    Ok(wire.line()?.strip_prefix(b"+") == Some(ancestry::HELD.as_bytes()))
+}
+
 /// Asks the server for its ID in the cluster; `None` if it does not tell, as the user may not be allowed to ask.
 pub(crate) fn node_id(wire: &mut Wire) -> io::Result<Option<Vec<u8>>> {
     wire.send(&[&[b"CLUSTER", b"MYID"]])?;
@@ -181,6 +190,41 @@ pub(crate) fn redis_version(wire: &mut Wire) -> io::Result<Option<Vec<u8>>> {
         _ => None,
     };
     Ok(text("version").filter(|_| text("server").is_some_and(|name| name == b"redis")))
+}
+
+/// What a primary that has no [`Ancestry`], such as Redis, says of its data in INFO.
+pub(crate) struct Description {
+    /// Its previous and its present replication ID.
+    pub position: Position,
+    pub keys: u64,
+}
+
+/// Asks the primary for its description; `None` if it does not tell, as the user may not be allowed to ask.
+pub(crate) fn describe(wire: &mut Wire) -> io::Result<Option<Description>> {
+    Ok(match call(wire, &[b"INFO"])? {
+        Reply::Bulk(info) => parse_description(&String::from_utf8_lossy(&info)),
+        _ => None,
+    })
+}
+
+fn parse_description(info: &str) -> Option<Description> {
+    let fields = || info.lines().filter_map(|line| line.split_once(':'));
+    let field = |name| fields().find(|(it, _)| *it == name).map(|(_, value)| value);
+    let mut position = Position {
+        written: field("master_repl_offset")?.parse().ok()?,
+        terms: Vec::new(),
+    };
+    // Without a previous ID, this offset is -1.
+    if let Ok(next) = field("second_repl_offset")?.parse::<u64>() {
+        position.add(field("master_replid2")?, next.saturating_sub(1));
+    }
+    position.add(field("master_replid")?, position.written);
+    let keys_of = |(_, value): (&str, &str)| {
+        let (count, _) = value.strip_prefix("keys=")?.split_once(',')?;
+        count.parse::<u64>().ok()
+    };
+    let keys = fields().filter_map(keys_of).fold(0, u64::saturating_add);
+    Some(Description { position, keys })
 }
 
 /// Asks the primary how many bytes its keys take; `None` if it does not tell, as the user may not be allowed to ask.

@@ -42,6 +42,9 @@ impl LinkPhase {
 /// `copy_until_s` for a copy found after a restart: its age is unknown, so it counts as the oldest possible.
 const UNKNOWN_S: u64 = 1;
 
+/// After a silence, the data that arrive for so many seconds may be old ones that have waited in the socket.
+const CATCH_UP_S: u64 = 2;
+
 /// The link to one primary, over all its connections.
 pub struct Link {
     pub primary: PrimaryAddress,
@@ -61,8 +64,12 @@ pub struct Link {
     keeps_copy: bool,
     /// True if this node is the primary of its cluster shard, and this link replicates a server outside the cluster during `eagledb move`.
     pub(crate) leaves_cluster: AtomicBool,
+    /// REPLICAOF has named this primary in place of another one or of none, and the stream has not begun yet.
+    pub(crate) is_newly_chosen: AtomicBool,
     /// When data last arrived, in Unix seconds.
     heard_at_s: AtomicU64,
+    /// The last silence of more than [`CATCH_UP_S`] seconds: its beginning and its end, in Unix seconds.
+    last_silence: Mutex<(u64, u64)>,
     /// The connection to the primary counts as lost if nothing arrives for this long.
     pub(crate) timeout: Mutex<std::time::Duration>,
     /// The unsupported command or data of the primary that keeps the link down, if any.
@@ -92,7 +99,9 @@ impl Link {
             copy_until_s: AtomicU64::new(copy_until_s),
             keeps_copy,
             leaves_cluster: AtomicBool::new(false),
+            is_newly_chosen: AtomicBool::new(false),
             heard_at_s: AtomicU64::new(0),
+            last_silence: Mutex::default(),
             timeout: Mutex::default(),
             obstacle: Mutex::default(),
             arrivals,
@@ -159,6 +168,17 @@ impl Link {
         (until_s != 0).then(|| now_ms.saturating_sub(until_s * 1000))
     }
 
+    /// Whether this node's copy may lack the writes of more than the last `limit_s` seconds. A replica that was frozen reads old data when
+    /// it wakes, so those do not count as news.
+    pub(crate) fn is_older_than(&self, limit_s: u64) -> bool {
+        let (from_s, to_s) = *self.last_silence.lock();
+        let until_s = match self.copied_until_s() {
+            until_s if (to_s..=to_s + CATCH_UP_S).contains(&until_s) && !self.is_up() => from_s,
+            until_s => until_s,
+        };
+        steady_s().saturating_sub(until_s) > limit_s
+    }
+
     fn copied_until_s(&self) -> u64 {
         match self.phase() {
             LinkPhase::Connected => self.heard_at_s.load(Relaxed),
@@ -188,7 +208,11 @@ impl Link {
     }
 
     pub(super) fn note_heard(&self) {
-        self.heard_at_s.store(steady_s(), Relaxed);
+        let (before_s, now_s) = (self.heard_at_s.load(Relaxed), steady_s());
+        self.heard_at_s.store(now_s, Relaxed);
+        if now_s > before_s + CATCH_UP_S && self.is_up() {
+            *self.last_silence.lock() = (before_s, now_s);
+        }
     }
 
     /// The flag that tells whether the link has ended, for code that commits requests received by it.

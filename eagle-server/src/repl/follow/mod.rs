@@ -16,7 +16,8 @@ mod wire;
 
 pub use handshake::{Answer, Introduction, ask, keyspace_bytes};
 pub(crate) use handshake::{
-    ask_ancestry, introduce, is_password_derived, node_id, redis_version, tell_node_id,
+    Description, ask_ancestry, describe, introduce, is_password_derived, node_id, redis_version,
+    tell_node_id, tell_of_loss,
 };
 pub use link::{Following, Link, LinkPhase, OwnKey, Recast};
 pub use payload::{Length, Payload};

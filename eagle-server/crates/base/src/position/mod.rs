@@ -129,10 +129,7 @@ impl Position {
     /// `other`, or if a failover or an administrator has deliberately discarded the missing writes. Returns `None` if the two copies have
     /// no replication ID in common.
     pub fn may_replace(&self, other: &Position) -> Option<bool> {
-        let is_later_restore = |((id, _), number): (&(String, u64), u64)| {
-            Cause::of(id) == Some(Cause::Restore) && number > other.number()
-        };
-        if self.contains(other) || self.terms.iter().zip(self.numbers()).any(is_later_restore) {
+        if self.contains(other) || self.is_restored_after(other) {
             return Some(true);
         }
         let (own, shared) = self.last_shared(other)?;
@@ -161,6 +158,24 @@ impl Position {
             _ => false,
         };
         Some(causes.is_empty() || !causes.iter().any(is_loss) && causes.iter().any(gives_up))
+    }
+
+    /// Returns true if an administrator has replaced the data of this copy after the last change of `other`.
+    pub fn is_restored_after(&self, other: &Position) -> bool {
+        self.terms
+            .iter()
+            .zip(self.numbers())
+            .any(|((id, _), number)| {
+                Cause::of(id) == Some(Cause::Restore) && number > other.number()
+            })
+    }
+
+    /// Returns why and when (Unix milliseconds) the latest primary of this copy began, not counting its restarts. The cause is `None` if
+    /// the replication IDs do not tell it.
+    pub fn latest_beginning(&self) -> (Option<Cause>, u64) {
+        let mut causes = self.terms.iter().rev().map(|(id, _)| Cause::of(id));
+        let cause = causes.find(|cause| !cause.is_some_and(Cause::keeps_primary));
+        (cause.flatten(), self.numbers().last().unwrap_or(0))
     }
 
     /// Returns whether this copy has lost data at the point where it stops following `history`. The cause that is encoded in its next
@@ -206,7 +221,7 @@ impl Position {
     }
 
     /// Returns true if the two positions prove that this copy has all writes of `other`.
-    fn contains(&self, other: &Position) -> bool {
+    pub fn contains(&self, other: &Position) -> bool {
         let has = |(id, _): &(String, u64)| {
             (self.terms.iter()).any(|(own, end)| own == id && *end >= other.written)
         };

@@ -64,6 +64,7 @@ const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
     room::disk,
     room::maxmemory,
     replication::primary,
+    replication::data_lost,
     replication::too_few,
     replication::lost,
     replication::behind,

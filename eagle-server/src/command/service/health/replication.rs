@@ -3,7 +3,7 @@
 use super::{Case, cluster, size};
 use crate::command::service::replication::primary::lacks_replicas;
 use crate::node::Node;
-use crate::repl::{History, LinkPhase, Phase, Replica};
+use crate::repl::{Doubt, History, LinkPhase, Phase, Replica};
 use eagle_base::clock::{steady_ms, steady_s};
 use eagle_metrics::health::{Finding, Reason, listed};
 use std::sync::Arc;
@@ -28,6 +28,11 @@ pub(super) fn primary(case: &Case<'_>) -> Option<Finding> {
     let has_copy = link.data_age_ms(steady_ms()).is_some();
     let reads = match (has_copy, replication.replica_serve_stale_data) {
         (_, false) => "Reads are refused with MASTERDOWN",
+        _ if case.node.replication.doubt.is(Doubt::NoCopy)
+            && !replication.replica_serve_before_sync =>
+        {
+            "This replica has no complete copy of its data, so reads are refused with LOADING"
+        }
         (true, true) => "Reads return stale data",
         (false, true) => "This replica has no complete copy of its data",
     };
@@ -53,6 +58,13 @@ pub(super) fn primary(case: &Case<'_>) -> Option<Finding> {
     // If the primary is dead, all its replicas have old data. Together they are better than none.
     let is_left_out = cluster::has_living_primary(case);
     Some(finding.sending_away(is_left_out || !has_copy || !replication.replica_serve_stale_data))
+}
+
+pub(super) fn data_lost(case: &Case<'_>) -> Option<Finding> {
+    let detail = "Commands are refused with MISCONF. Promote that replica, and make this server its replica. To go on without those \
+                  data, send this server REPLICAOF NO ONE.";
+    let is_held = case.node.replication.doubt.is(Doubt::Lost);
+    is_held.then(|| Finding::critical(Reason::DataLost, detail).sending_away(true))
 }
 
 pub(super) fn too_few(case: &Case<'_>) -> Option<Finding> {

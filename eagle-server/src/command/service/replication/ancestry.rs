@@ -7,7 +7,9 @@ use crate::command::service::saving;
 use crate::node::Node;
 use crate::node::replication::AncestryFile;
 use crate::repl::ancestry::Ancestry;
+use crate::repl::follow::Description;
 use crate::repl::{History, Link};
+use eagle_base::config::topic::preset::Preset;
 use eagle_base::config::{Config, EvictionPolicy};
 use eagle_base::position::{Cause, Position};
 use eagle_base::whole_file::{Draft, sync_folder};
@@ -32,10 +34,18 @@ pub(in crate::command) fn beside_snapshot(node: &Node, extension: &str) -> PathB
 /// Returns true if the configuration accepts the loss of any key. That is the case if the node writes neither snapshots nor an append-only
 /// file, and either may evict any key or has no pool file.
 pub(in crate::command) fn is_pure_cache(config: &Config) -> bool {
-    let policy = config.memory.maxmemory_policy;
-    let evicts_any = policy != EvictionPolicy::NoEviction && !policy.is_volatile();
     let has_files = config.persistence.appendonly || !config.persistence.save.is_empty();
-    !has_files && (evicts_any || config.pool.pool_path.is_empty())
+    !has_files && (evicts_any(config) || config.pool.pool_path.is_empty())
+}
+
+/// Returns true if the node has `preset cache`, and may still evict any key.
+pub(super) fn is_preset_cache(config: &Config) -> bool {
+    config.preset.preset == Preset::Cache && evicts_any(config)
+}
+
+fn evicts_any(config: &Config) -> bool {
+    let policy = config.memory.maxmemory_policy;
+    policy != EvictionPolicy::NoEviction && !policy.is_volatile()
 }
 
 fn own(node: &Node) -> Ancestry {
@@ -156,9 +166,7 @@ pub(crate) fn report(node: &Node) -> Option<Report> {
         Some(can_go_back) => (!can_go_back).then_some(Report::UNREADABLE),
         None => Some(Report {
             position: plain(node, node.replication.history.position(&node.keyspace)),
-            keys: (0..DATABASES_MAX as u8)
-                .map(|db| node.keyspace.len(db))
-                .sum(),
+            keys: keys(node),
             is_intact: !node.is_damaged() && !History::is_incomplete(&node.keyspace),
         }),
     }
@@ -225,6 +233,24 @@ pub(super) fn note_not_kept(node: &Node) {
     change(node, |own| own.must_keep = true);
 }
 
+/// Records that this primary is [held](super::lost_data). If it becomes a replica, it must save the writes that it has accepted since its
+/// loss.
+pub(super) fn begin_hold(node: &Node) {
+    let position = node.replication.history.at_last_term(&node.keyspace);
+    change(node, |own| {
+        (own.position, own.is_held, own.must_keep) = (position, true, true);
+    });
+}
+
+/// Records that this node is no longer held, if it was. `must_keep` is true if another primary is about to replace its data.
+pub(super) fn end_hold(node: &Node, must_keep: bool) {
+    if own(node).is_held {
+        change(node, |own| {
+            (own.is_held, own.must_keep) = (false, must_keep)
+        });
+    }
+}
+
 pub(super) fn is_not_kept(node: &Node) -> bool {
     node.replication.following.is_replica()
         && own(node).must_keep
@@ -247,6 +273,7 @@ fn has_lost_slots(node: &Node) -> bool {
 /// Adopts the primary's record of where the data came from (its *ancestry*). Call this once this node has received the primary's data.
 pub(in crate::command) fn inherit(node: &Node, link: &Link, primary: Option<&Ancestry>) {
     node.replication.set_deposed(false);
+    link.is_newly_chosen.store(false, Relaxed);
     if let Some(primary) = primary {
         node.replication
             .history
@@ -296,6 +323,11 @@ fn primary_hash(node: &Node, link: &Link) -> u128 {
     }
 }
 
+/// Returns true if this node's data came from the primary of `link`.
+pub(super) fn has_followed(node: &Node, link: &Link) -> bool {
+    own(node).primary == primary_hash(node, link)
+}
+
 /// Returns the position by which this node's data is compared with that of another node. It is `Position::UNKNOWN` if the pool cannot be
 /// opened.
 pub(super) fn position(node: &Node) -> Position {
@@ -308,7 +340,7 @@ pub(super) fn position(node: &Node) -> Position {
 }
 
 /// Returns true if this node's data, which is at `position`, must be saved to a file before the primary's data replaces it. That is needed
-/// if this node has writes that the primary lacks, unless a failover or an administrator has deliberately discarded them.
+/// if this node has writes that the primary lacks, unless an administrator or a cluster's failover has deliberately discarded them.
 pub(super) fn must_keep(node: &Node, link: &Link, position: &Position, primary: &Ancestry) -> bool {
     let own = own(node);
     let may_replace = primary.position.may_replace(position).or_else(|| {
@@ -327,15 +359,65 @@ pub(super) fn must_keep(node: &Node, link: &Link, position: &Position, primary: 
             && primary.position.may_replace(&latest) == Some(false);
         (position.number() <= own.position.number()).then_some(!has_lost && !may_be_later)
     });
-    // The two nodes may share no replication ID at all. Then either the primary has lost its directory, or an administrator has chosen an
-    // unrelated server as the primary. This node's data must be saved only in the first case, so look for other signs that the nodes are
-    // related.
-    let is_related = own.family == primary.family
+    let must_keep = match may_replace {
+        Some(true) => gives_up_own_writes(node, position, &primary.position),
+        Some(false) => true,
+        None => is_related(node, link, primary),
+    };
+    must_keep && !is_pure_cache(&node.config.load())
+}
+
+/// Returns true if this node is outside a cluster, and must not lose data by replication. A cluster compares its copies by itself.
+pub(in crate::command) fn guards_data(node: &Node) -> bool {
+    let config = node.config.load();
+    node.cluster.is_none()
+        && !config.replication.replica_accept_data_loss
+        && !is_pure_cache(&config)
+        && !is_preset_cache(&config)
+}
+
+/// Decides whether this node's data must be saved before a full synchronisation from a primary that has no ancestry, such as Redis. They
+/// must if that primary is this node's successor and lacks writes, or if it has returned with a new history and less than half of the keys.
+pub(in crate::command) fn compare_by_description(node: &Node, link: &Link, primary: &Description) {
+    let own = position(node);
+    let has_lost_data = has_followed(node, link)
+        && primary.position.has_lost_since(&own).is_none()
+        && primary.keys < keys(node).div_ceil(2);
+    if has_lost_data || gives_up_own_writes(node, &own, &primary.position) {
+        note_not_kept(node);
+    }
+}
+
+fn keys(node: &Node) -> u64 {
+    (0..DATABASES_MAX as u8)
+        .map(|db| node.keyspace.len(db))
+        .sum()
+}
+
+/// Returns true if this node was a primary outside a cluster, and its successor lacks some of its writes. A node that has loaded its files
+/// cannot tell whether it was a primary, and counts as one.
+fn gives_up_own_writes(node: &Node, position: &Position, successor: &Position) -> bool {
+    guards_data(node)
+        && (History::selected(&node.keyspace).is_none() || own(node).is_reloaded)
+        && successor.has_lost_since(position).is_some()
+        && !successor.contains(position)
+        && !successor.is_restored_after(position)
+}
+
+/// Returns true if this node's data have nothing to do with those of `primary`.
+pub(in crate::command) fn is_stranger(node: &Node, link: &Link, primary: &Ancestry) -> bool {
+    primary.position.may_replace(&position(node)).is_none() && !is_related(node, link, primary)
+}
+
+/// Two nodes may share no replication ID at all. Then either the primary has lost its directory, or an administrator has chosen an
+/// unrelated server as the primary. Returns true if there are other signs of the first case.
+fn is_related(node: &Node, link: &Link, primary: &Ancestry) -> bool {
+    let own = own(node);
+    own.family == primary.family
         || own.primary == primary_hash(node, link)
         || own.primary != 0 && own.primary == primary.primary
         || shard_hash(node) == Some(own.shard)
-        || has_lost_slots(node);
-    !is_pure_cache(&node.config.load()) && may_replace.map_or(is_related, |may| !may)
+        || has_lost_slots(node)
 }
 
 pub(in crate::command) fn announcement(node: &Node) -> String {

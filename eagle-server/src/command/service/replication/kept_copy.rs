@@ -1,5 +1,5 @@
-//! Saves this node's data in a separate snapshot file, a *kept copy*. That happens before a full synchronisation from a primary that has
-//! lost writes which this node still has.
+//! Saves this node's data in a separate snapshot file, a *kept copy*. That happens before a full synchronisation from a primary that
+//! lacks writes which this node still has.
 //!
 //! It does not matter how that primary was chosen. The health report lists each kept copy until an administrator removes it. The file's
 //! name contains the replication ID and the offset, so the same data are saved only once.
@@ -114,14 +114,14 @@ pub(in crate::command) fn secure(
         if let Err(error) = kept {
             ancestry::note_not_kept(node);
             let text = format!(
-                "the primary has lost data, and this replica cannot keep a copy of its own first: {error}. Remove the cause, or \
+                "the primary lacks writes, and this replica cannot keep a copy of its own first: {error}. Remove the cause, or \
                  promote this replica. To give its data up, create the empty file {}",
                 path.display()
             );
             return Err(NotKept { path, text });
         }
         tracing::warn!(
-            "The primary has lost data, and may lack writes that this node has. The data of this node are kept as {}",
+            "The primary may lack writes that this node has. The data of this node are kept as {}",
             path.display()
         );
     }

@@ -6,6 +6,7 @@
 //! - `failover`: the command FAILOVER.
 //! - `ancestry`: records where this node's data came from, and decides whether a primary may overwrite it.
 //! - `kept_copy`: saves this node's data to a file before a primary that has lost writes overwrites it.
+//! - `lost_data`: stops a primary that has returned without data which its replica has.
 //! - `fsync_claim`: records whether the append-only files contain all acknowledged writes.
 //! - `older_replicas`: replicas of other versions.
 
@@ -14,5 +15,6 @@ pub mod failover;
 pub mod follow;
 pub(crate) mod fsync_claim;
 pub(crate) mod kept_copy;
+pub(crate) mod lost_data;
 pub(crate) mod older_replicas;
 pub mod primary;

@@ -1,9 +1,8 @@
 //! Periodic work for replicas: full synchronisation, pings, and disconnecting those that have timed out. Also waiting
 //! for them at shutdown.
 
-use super::failover;
-use super::older_replicas;
-use crate::command::service::saving;
+use super::{failover, follow, lost_data, older_replicas};
+use crate::command::service::{moves, saving};
 use crate::node::Node;
 use crate::node::shutdown::{Scheduled, ShutdownRequest};
 use crate::repl::{Batch, Phase, Replica, Terms};
@@ -30,6 +29,8 @@ impl Rounds {
         start_due(node);
         crate::command::service::backup::release_if_gone(node);
         failover::go_on(node);
+        lost_data::end_late_wait(node);
+        follow::drop_keys(node);
         let now_s = steady_s();
         if !node.replication.replicas.follow() {
             // The first ping comes a period after the first replica.
@@ -107,7 +108,7 @@ pub fn start_due(node: &Arc<Node>) {
             let config = owner.config.snapshot();
             let job = saving::transfer_job(&owner, &config, batch, progress);
             log_begin(batch);
-            match job.run() {
+            match job.run(|| moves::open_slot_notes(&owner)) {
                 Ok(()) => log_success(batch),
                 Err(error) => tracing::warn!("Synchronization with replicas failed: {error}"),
             }

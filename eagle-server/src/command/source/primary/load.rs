@@ -20,7 +20,7 @@ use crate::command::service::libraries::load_libraries;
 use crate::command::service::saving;
 use crate::node::Node;
 use crate::repl::follow::{Length, Payload};
-use crate::repl::{Identity, Link, nameless};
+use crate::repl::{Doubt, Identity, Link, nameless};
 use eagle_base::clock::unix_ms;
 use eagle_base::config::topic::DisklessLoad;
 use eagle_core::pmem::MediumKind;
@@ -304,6 +304,7 @@ fn replace(
         .history
         .replace(identity, commit)
         .map_err(full)?;
+    (node.replication.doubt).set(selected.is_none().then_some(Doubt::NoCopy));
     node.files.append_log.doubt_on_disk();
     node.tell_caches(|tracking, to| tracking.invalidate_all(None, to));
     for db in 0..DATABASES_MAX as u8 {

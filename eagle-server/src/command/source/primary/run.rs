@@ -1,6 +1,6 @@
 //! The thread that follows a primary.
 
-use crate::command::service::replication::{ancestry, failover, kept_copy};
+use crate::command::service::replication::{ancestry, failover, kept_copy, lost_data};
 use crate::command::service::{foreign_keys, replacement};
 use crate::command::source::primary::apply::Applier;
 use crate::command::source::primary::incomplete::{self, FailedWrite, Failures};
@@ -10,10 +10,10 @@ use crate::node::repair::Probe;
 use crate::node::{Node, Thread};
 use crate::repl::ancestry::Ancestry;
 use crate::repl::follow::{
-    Answer, Dialing, Introduction, Payload, Wire, ask, ask_ancestry, introduce, node_id,
-    redis_version, tell_node_id,
+    Answer, Dialing, Introduction, Payload, Wire, ask, ask_ancestry, describe, introduce, node_id,
+    redis_version, tell_node_id, tell_of_loss,
 };
-use crate::repl::{HandoverPhase, History, Link, LinkPhase, random_hex_id};
+use crate::repl::{Doubt, HandoverPhase, History, Link, LinkPhase, random_hex_id};
 use eagle_base::config::Config;
 use eagle_cluster::NodeFlags;
 use eagle_persist::load::LoadError;
@@ -190,6 +190,9 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
             primary = ask_ancestry(&mut wire)?.or(primary);
         }
     }
+    if let Some(primary) = &primary {
+        compare_data(node, &mut wire, primary)?;
+    }
     let course = shortage.course(node, &mut wire)?;
     if course == Course::Wait {
         return Err(io::Error::other("there is no room for what the master has"));
@@ -210,6 +213,10 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     // Without a snapshot, nothing in the stream says which kind of server writes it.
     let version = match primary {
         None if continues => redis_version(&mut wire)?,
+        _ => None,
+    };
+    let description = match primary {
+        None if ancestry::guards_data(node) && !node.keyspace.is_empty() => describe(&mut wire)?,
         _ => None,
     };
     let hands_over = node.replication.failover.phase() == HandoverPhase::InProgress;
@@ -252,6 +259,9 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
         }
         Answer::Full { id, offset } => {
             tracing::info!("Full resync from master: {id}:{offset}");
+            if let Some(description) = &description {
+                ancestry::compare_by_description(node, link, description);
+            }
             keep_copy(node, &mut wire, primary.as_ref())?;
             let selected = synchronize(node, &mut wire, id, offset, course)?;
             shortage.end();
@@ -301,6 +311,28 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
         incomplete::mark(node, link)?;
     }
     ended
+}
+
+/// Fails if the primary has returned without its data, and has agreed to stop. If the primary has other data altogether, this replica stops
+/// serving its own.
+fn compare_data(node: &Node, wire: &mut Wire, primary: &Ancestry) -> io::Result<()> {
+    const HELD: &str = "the primary has lost its data, so this replica keeps its own. Promote this replica. To give its data up, send \
+                        the primary REPLICAOF NO ONE";
+    let link = wire.link().clone();
+    if let Some(share_history) = lost_data::find(node, &link, primary)
+        && tell_of_loss(wire, share_history)?
+    {
+        lost_data::note_held_primary(node);
+        link.set_obstacle(Some(HELD.to_owned()));
+        return Err(io::Error::other(HELD));
+    }
+    if !ancestry::is_stranger(node, &link, primary) {
+        return Ok(());
+    }
+    while_followed(node, &link, |_| {
+        node.replication.doubt.set(Some(Doubt::NoCopy));
+        Ok(())
+    })
 }
 
 /// Saves this node's data to a file if the primary has lost writes that this node still has. If saving fails, closes the connection and
@@ -407,6 +439,7 @@ fn check_identity(node: &Node, wire: &mut Wire) -> io::Result<()> {
 /// Records that the stream is the primary's from here on, with the replication ID `id`.
 fn note_followed(node: &Node, link: &Link, id: Option<String>, selected: u8) -> io::Result<()> {
     while_followed(node, link, |guard| {
+        node.replication.doubt.set(None);
         let followed = node
             .replication
             .history

@@ -75,6 +75,12 @@ topic! {
     replica_priority: u32 = 100, "replica-priority" | "slave-priority", int(0, INT_MAX);
     /// Answer reads from old data while the link to the primary is down.
     replica_serve_stale_data: bool = true, "replica-serve-stale-data" | "slave-serve-stale-data", YesNo;
+    /// Answer reads before the first synchronisation, as Redis does, although the primary's keys are still missing.
+    replica_serve_before_sync: bool = false, "replica-serve-before-sync", YesNo, OWN;
+    /// Outside a cluster, follow a primary that has returned without its data, and save no writes that a failover gives up.
+    replica_accept_data_loss: bool = false, "replica-accept-data-loss", YesNo, OWN;
+    /// With `preset cache`, delete all keys of a replica that is promoted with an outdated copy.
+    replica_drop_outdated_cache: bool = true, "replica-drop-outdated-cache", YesNo, OWN;
     /// Refuse writes by clients on a replica.
     replica_read_only: bool = true, "replica-read-only" | "slave-read-only", YesNo;
     /// Leave eviction to the primary.

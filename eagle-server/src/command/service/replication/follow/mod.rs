@@ -1,12 +1,14 @@
-//! Being a replica: changing the role (`role.rs`), and the keys that clients write here. The thread that [`begin`]
-//! starts applies the primary's stream (`source/primary`).
+//! Being a replica: changing the role (`role.rs`), the keys that clients write here, and those of an outdated cache. The thread that
+//! [`begin`] starts applies the primary's stream (`source/primary`).
 
+mod outdated;
 mod own_keys;
 mod role;
 
+pub(super) use outdated::drop_keys;
 pub use own_keys::expire_own;
 pub use role::{become_primary, begin, follow_cluster, start};
-pub(crate) use role::{become_replica_by_order, begin_again};
+pub(crate) use role::{become_replica_by_order, begin_again, note_loaded};
 
 use crate::command::request::Request;
 use crate::command::request::context::Context;

@@ -3,18 +3,18 @@
 //! Both happen with all slots locked. So a command runs before or after the change, and whether its changes go into
 //! the replication stream is the same throughout.
 
+use super::outdated;
 use crate::command::request::blocking;
 use crate::command::service::replication::ancestry;
-use crate::command::service::{append_log, foreign_keys, replacement, sentinel};
+use crate::command::service::{append_log, foreign_keys, moves, replacement, sentinel};
 use crate::node::Node;
-use crate::repl::History;
-use crate::repl::Link;
+use crate::repl::{Doubt, HandoverPhase, History, Link};
 use crate::session::PausedBy;
 use eagle_base::clock::unix_ms;
 use eagle_base::config::special::PrimaryAddress;
 use eagle_base::process::threads;
 use eagle_cluster::Cluster;
-use eagle_core::store::{Access, Guard};
+use eagle_core::store::{Access, Guard, View};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -24,18 +24,36 @@ use std::time::Duration;
 /// Makes this node a replica of `primary`. The caller has locked all slots. `keeps_copy`: `primary` continues the data
 /// of the node that was followed before.
 pub fn become_replica(node: &Arc<Node>, primary: PrimaryAddress, keeps_copy: bool) {
+    if !keeps_copy {
+        node.replication.doubt.set(Some(Doubt::NoCopy));
+    }
     let link = node.replication.following.follow(primary, keeps_copy);
     take_link(node, link);
 }
 
 /// Makes this node a replica of `primary` because of REPLICAOF or FAILOVER. A cluster node still stays the primary of its own shard.
 pub(crate) fn become_replica_by_order(node: &Arc<Node>, primary: PrimaryAddress) {
-    let link = node.replication.following.follow(primary, false);
+    let (before, replication) = (node.replication.following.link(), &node.replication);
+    let is_handover = replication.failover.phase() == HandoverPhase::InProgress;
+    // After a failover, the new primary continues this node's data. Only the connection can show that it is a stranger instead.
+    let has_replicated = before.is_some()
+        || replication.ancestry().saved.is_some()
+        || replication.replicas.full.load(Relaxed) + replication.replicas.partial.load(Relaxed) > 0;
+    if replication.doubt.any() || !is_handover && (!has_replicated || node.keyspace.is_empty()) {
+        replication.doubt.set(Some(Doubt::NoCopy));
+    }
+    ancestry::end_hold(node, true);
+    let is_new = before.is_none_or(|it| it.primary != primary || it.is_newly_chosen.load(Relaxed));
+    let link = replication.following.follow(primary, false);
+    link.is_newly_chosen.store(is_new, Relaxed);
     link.leaves_cluster.store(node.cluster.is_some(), Relaxed);
     take_link(node, link);
 }
 
 fn take_link(node: &Arc<Node>, link: Arc<Link>) {
+    if node.replication.doubt.is(Doubt::Outdated) {
+        node.replication.doubt.set(Some(Doubt::NoCopy));
+    }
     note_configured(node, Some(link.primary.clone()));
     // Blocked clients wait for writes, and from now on only the primary writes.
     blocking::disconnect_all(node);
@@ -101,18 +119,20 @@ pub fn follow_cluster(node: &Arc<Node>) {
     node.replication.following.end_recast();
     drop(locks);
     if recast.flush {
-        empty(node);
+        let (guard, mut worker) = (node.keyspace.pin(), node.keyspace.worker());
+        empty(
+            node,
+            &mut node
+                .keyspace
+                .view(&mut worker, &guard, Access::All, unix_ms()),
+        );
         ancestry::forget(node);
     }
+    outdated::drop_keys(node);
 }
 
-/// Deletes all data, like FLUSHALL.
-fn empty(node: &Node) {
-    let guard = node.keyspace.pin();
-    let mut worker = node.keyspace.worker();
-    let mut view = node
-        .keyspace
-        .view(&mut worker, &guard, Access::All, unix_ms());
+/// Deletes all data, like FLUSHALL. `view` has all slots locked.
+pub(super) fn empty(node: &Node, view: &mut View<'_>) {
     if let Err(error) = view.flush_all() {
         tracing::warn!("The data of the former replica can't be removed: {error}");
     }
@@ -121,7 +141,7 @@ fn empty(node: &Node) {
     if !stream.is_empty() {
         node.mark_stream();
     }
-    drop(stream.commit(&mut view));
+    drop(stream.commit(view));
 }
 
 /// The primary that the cluster has assigned to this node.
@@ -144,6 +164,7 @@ pub fn start(node: &Node) {
     match primary {
         Some(primary) => {
             let was_replica = History::selected(&node.keyspace).is_some();
+            (node.replication.doubt).set((!was_replica).then_some(Doubt::NoCopy));
             node.replication
                 .following
                 .follow_again(primary, was_replica);
@@ -154,6 +175,13 @@ pub fn start(node: &Node) {
                 .start_term(&node.keyspace, ancestry::cause_of_promotion(node));
         }
         None => node.replication.history.begin(&node.keyspace),
+    }
+}
+
+/// Lets a replica serve the keys that it has found at startup. They count as an old copy, unless its primary turns out to be a stranger.
+pub(crate) fn note_loaded(node: &Node) {
+    if !node.keyspace.is_empty() {
+        node.replication.doubt.end(Doubt::NoCopy);
     }
 }
 
@@ -200,7 +228,9 @@ pub fn become_primary(node: &Node, guard: &Guard) {
         // old pool, and then gets its role from the cluster.
         return replacement::give_up(node);
     }
+    let link = node.replication.following.link();
     node.replication.following.stop();
+    moves::note_interruption(node);
     append_log::pause_until_base(node);
     if node.files.append_log.is_on() && node.files.append_log.lacks_writes() {
         // The writes of a writable replica's own clients now belong to the shard's data.
@@ -208,6 +238,8 @@ pub fn become_primary(node: &Node, guard: &Guard) {
     }
     note_configured(node, None);
     let cause = ancestry::cause_of_promotion(node);
+    let is_outdated = link.is_some_and(|link| outdated::is_found(node, &link, cause));
+    (node.replication.doubt).set(is_outdated.then_some(Doubt::Outdated));
     node.replication
         .history
         .begin_term(&node.keyspace, guard, cause);

@@ -1,0 +1,58 @@
+//! With `preset cache`, a replica that takes over serves no value that was deleted while it was down.
+
+use crate::kept_copies::{launch, pair};
+use crate::lossless::{serve, served};
+use crate::lost_data::write;
+use eagledb_tests::replicas::{LONG, wait_online};
+use eagledb_tests::{Cluster, Launch, Server, wait_until};
+
+fn cache() -> Launch {
+    launch().option("preset", "cache")
+}
+
+/// Kills the primary. If the replica `was_down`, it has missed the deletion of `bar`.
+fn fail(primary: &mut Server, replica: &mut Server, was_down: bool) {
+    if was_down {
+        replica.kill9();
+        serve(primary, &["DEL", "bar"]);
+    }
+    primary.kill9();
+    if was_down {
+        replica.start();
+    }
+}
+
+#[test]
+fn an_elected_replica_drops_its_keys_only_if_it_was_down() {
+    for was_down in [true, false] {
+        let mut cluster = Cluster::create(vec![cache(); 3]);
+        cluster.add_replica(cache(), 0);
+        wait_online(&cluster.nodes[0]);
+        write(&cluster.nodes[0], "first");
+        let mut cluster = cluster.detecting_failures();
+        let [primary, _, _, replica] = &mut cluster.nodes[..] else {
+            unreachable!()
+        };
+        fail(primary, replica, was_down);
+        wait_until("the election", LONG, || {
+            replica.client().info("role") == "master"
+        });
+        assert_eq!(served(replica, &["GET", "bar"]).is_nil(), was_down);
+    }
+}
+
+#[test]
+fn a_replica_that_is_promoted_by_hand_drops_its_keys_only_if_it_was_down() {
+    for was_down in [true, false] {
+        let [mut primary, mut replica] = pair(cache(), cache());
+        fail(&mut primary, &mut replica, was_down);
+        let replies = replica.client().pipeline(&[
+            vec!["REPLICAOF", "NO", "ONE"],
+            vec!["SET", "new", "1"],
+            vec!["GET", "bar"],
+        ]);
+        replies[1].assert_ok();
+        assert_eq!(replies[2].is_nil(), was_down);
+        assert_eq!(served(&replica, &["GET", "new"]).text(), "1");
+    }
+}
