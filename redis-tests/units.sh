@@ -6,8 +6,9 @@ declare -A suite_of=([legacy-cluster]=cluster [sentinel]=sentinel)
 # - a short log of changes: units change so much that a replica should need a snapshot, and wait for that. By default it
 #   would need none;
 # - no pool: the unit waits for a server that loads its data for long after a restart. It stops that server right after
-#   BGSAVE, so the server saves as it ends.
-declare -A directive_of=([0]='pool-log-size 64kb' [2]='pool-log-size 64kb' [4]='pool-path ""|shutdown-on-sigterm save')
+#   BGSAVE, so the server saves as it ends;
+# - lossless failover, EagleDB's default. The units of the other runs need a killed primary to go unnoticed for a while.
+declare -A directive_of=([0]='pool-log-size 64kb' [1]='cluster-lossless auto' [2]='pool-log-size 64kb' [4]='pool-path ""|shutdown-on-sigterm save')
 # For all units of one run. Those of the standard run take less than five minutes, and all take 22 on two busy cores.
 units_seconds_max=1200
 [[ $whole == no ]] || units_seconds_max=2700

@@ -164,8 +164,9 @@ impl Launch {
         }
     }
 
-    fn failover_options(&self) -> &'static [&'static str] {
-        let texts = self.options.iter().chain(&self.config_file);
+    /// `config_file` is the present text of that file, which a test may have changed.
+    fn failover_options(&self, config_file: Option<String>) -> &'static [&'static str] {
+        let texts = self.options.iter().chain(&config_file);
         let names = |word| texts.clone().any(|text| text.contains(word));
         let is_plain_node = names("cluster-enabled") && !names("lossless") && !names("preset");
         match is_plain_node && self.kind == Kind::EagleDb && !self.has_default_failover {
@@ -322,6 +323,7 @@ impl Server {
         if let Some(tool) = self.launch.under.first() {
             binary::require(tool);
         }
+        let config_file = std::fs::read_to_string(self.config_path()).ok();
         // setpriv(1) sets the parent-death signal and then becomes the server, so there is only one process.
         let child = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "--"])
@@ -332,7 +334,7 @@ impl Server {
             .arg("--dir")
             .arg(self.dir())
             .args(&self.launch.options)
-            .args(self.launch.failover_options())
+            .args(self.launch.failover_options(config_file))
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a file descriptor is free"))
             .stderr(log)

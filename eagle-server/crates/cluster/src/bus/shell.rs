@@ -20,8 +20,10 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::task::{Context, Waker};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -301,8 +303,8 @@ fn report_down(cluster: &Arc<Cluster>, link: LinkId) {
     cluster.act(|state, now_ms| state.on_link_down(link, now_ms));
 }
 
-/// Moves frames in both directions until the peer or this node closes the link. The rest of the queue is then
-/// dropped: the link may have been closed because the peer reads nothing.
+/// Moves frames in both directions until the peer or this node closes the link. The rest of the queue is then sent only as far as the
+/// socket takes it at once: the link may have been closed because the peer reads nothing.
 async fn run(
     stream: Stream,
     frames: Frames,
@@ -357,11 +359,14 @@ async fn run(
             }
         }
     };
+    let mut sending = pin!(sending);
     tokio::select! {
-        ended = sending => ended,
-        ended = receiving => ended,
-        _ = closed => Ok(()),
+        ended = &mut sending => return ended,
+        ended = receiving => return ended,
+        _ = closed => queue.wake(),
     }
+    let _ = sending.poll(&mut Context::from_waker(Waker::noop()));
+    Ok(())
 }
 
 /// Never ends if there is no deadline.

@@ -49,6 +49,8 @@ pub enum Message {
     Position(Report),
     /// To one replica: the primary asks it to take over now.
     Succeed,
+    /// The sender's last message before CLUSTER RESET.
+    Left,
     /// A node that acts as a sentinel sends this to every other node. It has the port at which clients reach the sender's
     /// `cluster-sentinel-port`, or 0 if the sender has no such port.
     SentinelPort(u16),
@@ -82,6 +84,7 @@ impl Message {
             Message::Incomplete => "incomplete".to_owned(),
             Message::Position(report) => format!("position {report}"),
             Message::Succeed => "succeed".to_owned(),
+            Message::Left => "left".to_owned(),
             Message::SentinelPort(port) => format!("sentinel {port}"),
         };
         Body::Module {
@@ -137,6 +140,7 @@ impl Message {
             ["incomplete"] => Message::Incomplete,
             ["position", report] => Message::Position(Report::parse(report)?),
             ["succeed"] => Message::Succeed,
+            ["left"] => Message::Left,
             ["sentinel", port] => Message::SentinelPort(port.parse().ok()?),
             ["standing", is_complete] => Message::Standing {
                 is_complete: parse_flag(is_complete)?,

@@ -503,6 +503,7 @@ impl ClusterState {
                 "CLUSTER RESET can't be called with master nodes containing keys",
             ));
         }
+        self.notify_lossless(LosslessEvent::Leaving);
         self.reset_forming();
         if self.me().is_replica() {
             self.leave_shard();

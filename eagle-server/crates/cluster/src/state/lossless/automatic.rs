@@ -1,7 +1,8 @@
-//! The automatic mode, `cluster-lossless auto`. It differs from `yes` in three ways:
+//! The automatic mode, `cluster-lossless auto`. It differs from `yes` in four ways:
 //!
 //! - The primary turns it on and off by itself. It is on while all voters and the shard's replicas know this mode.
 //! - Replies do not wait for a replica that may not take over.
+//! - No shard waits for a node that has had CLUSTER RESET. So the last nodes of a cluster can still be flushed and reset.
 //! - Each wait for a missing node ends after a few node timeouts. The shard then goes on with the best copy that it can reach.
 //!
 //! The mode is a flag of the shard's record. So a shard that has `yes` keeps it under a primary that has `auto`.
@@ -24,6 +25,7 @@ use crate::state::manual::Manual;
 use crate::state::node::{Node, NodeKey};
 use crate::state::open::ClusterState;
 use crate::{NodeFlags, NodeId};
+use std::collections::BTreeSet;
 
 /// In each message of EagleDB since 0.7.0: the sender knows the automatic mode.
 pub(in crate::state) const KNOWS_AUTOMATIC: MessageFlags = MessageFlags(0x10);
@@ -48,6 +50,8 @@ pub(super) struct AutomaticState {
     pub replaces_keepers: bool,
     /// When slots last were moving.
     moved_ms: Option<u64>,
+    /// The nodes that have had CLUSTER RESET, and have taken no part since.
+    left: BTreeSet<NodeId>,
 }
 
 impl ClusterState {
@@ -75,6 +79,7 @@ impl ClusterState {
         let waits = self.lossless.primary.stalled_ticks > 0 && self.is_recent(self.heard_ms());
         let waited = &mut self.lossless.automatic.waited_ticks;
         *waited = u64::from(waits) * (*waited + 1);
+        (self.lossless.automatic.left).retain(|id| self.names.contains_key(id));
         self.follow_members();
         if self.has_waited_enough() {
             self.replace_missing_keepers();
@@ -167,6 +172,30 @@ impl ClusterState {
         })
     }
 
+    /// The message is the last one on both links to each node, so no earlier message can arrive after it.
+    pub(super) fn tell_of_reset(&mut self) {
+        let nodes = (self.nodes.values()).filter(|node| node.knows_automatic == Some(true));
+        let links = nodes.flat_map(|node| [node.outbound, node.inbound]);
+        for link in Vec::from_iter(links.flatten()) {
+            self.send(link, MessageFlags::default(), &Message::Left.body());
+        }
+    }
+
+    /// Call it for each message of lossless failover.
+    pub(super) fn note_presence(&mut self, id: NodeId, is_present: bool) {
+        let left = &mut self.lossless.automatic.left;
+        if is_present {
+            left.remove(&id);
+        } else {
+            left.insert(id);
+        }
+    }
+
+    /// Whether the node counts as forgotten, because it has had CLUSTER RESET. As rule 10 demands, it is no complete member any more.
+    pub(super) fn has_left(&self, id: &NodeId) -> bool {
+        self.lossless.automatic.left.contains(id) && self.is_automatic()
+    }
+
     fn is_recent(&self, at_ms: u64) -> bool {
         at_ms + self.config.node_timeout_ms >= self.now_ms
     }
@@ -180,7 +209,7 @@ impl ClusterState {
     /// Whether this primary goes on without the node, although that may have writes which no other node has.
     pub(super) fn is_left_behind(&self, id: &NodeId) -> bool {
         let is_silent = |key| !self.is_recent(self.node(key).answered_ms);
-        self.has_waited_enough() && self.lookup(id).is_some_and(is_silent)
+        self.has_left(id) || self.has_waited_enough() && self.lookup(id).is_some_and(is_silent)
     }
 
     /// Begins a new term at the present voters, if too many keepers of the record are missing.

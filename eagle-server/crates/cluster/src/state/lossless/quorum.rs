@@ -33,7 +33,7 @@ impl ClusterState {
 
     /// Whether an administrator has removed this node. A node that is only unknown may be new.
     pub(super) fn is_forgotten(&self, id: &NodeId) -> bool {
-        self.lossless.peer.forgotten.contains(id) && self.lookup(id).is_none()
+        self.lossless.peer.forgotten.contains(id) && self.lookup(id).is_none() || self.has_left(id)
     }
 
     /// CLUSTER FORGET, here or at another node.
