@@ -25,7 +25,7 @@ pub(crate) struct Measurements {
 pub(crate) struct Forecast {
     pub blocked: Option<Finding>,
     pub harmful: Option<Finding>,
-    pub has_synchronous_replica: bool,
+    pub has_remote_copy: bool,
     /// True if the failover prediction was made while this node was a replica. A prediction is invalid after a change of role.
     pub is_of_replica: bool,
 }

@@ -192,3 +192,32 @@ fn a_shard_keeps_the_mode_yes_under_a_primary_without_the_directive() {
     set_mode(replica, "auto");
     wait_automatic(replica, "yes");
 }
+
+#[test]
+fn a_replica_on_the_same_machine_is_no_protection_from_its_loss() {
+    let mut cluster = Cluster::create(vec![launch(); 3]);
+    cluster.add_replica(launch().option("bind", "127.0.0.1 127.0.0.2"), PRIMARY);
+    wait_synchronous(&cluster, PRIMARY, REPLICA);
+    for (address, loss) in [("127.0.0.2", "nothing"), ("127.0.0.1", "everything")] {
+        let request = ["CONFIG", "SET", "cluster-announce-ip", address];
+        cluster.nodes[REPLICA].client().call(&request).assert_ok();
+        wait_until(&format!("the loss of {loss}"), LONG, || {
+            let health = cluster.nodes[PRIMARY].client().call(&["INFO", "health"]);
+            health.text().contains(&format!("lost_machine:{loss}"))
+        });
+    }
+}
+
+#[test]
+fn a_primary_can_be_flushed_and_reset_after_all_other_nodes() {
+    for way in ["SOFT", "HARD"] {
+        let cluster = cluster();
+        for index in [1, 2, REPLICA, PRIMARY] {
+            let mut client = cluster.nodes[index].client();
+            if index != REPLICA {
+                client.call(&["FLUSHALL"]).assert_ok();
+            }
+            client.call(&["CLUSTER", "RESET", way]).assert_ok();
+        }
+    }
+}

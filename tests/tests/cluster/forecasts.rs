@@ -130,6 +130,7 @@ fn restart(node: &mut Server, lines: &str) {
 
 fn form(shards: usize, replicas: usize, mut lines: impl FnMut(usize) -> String) -> Vec<Server> {
     let launch = (Launch::eagledb().config_file("").cluster_node(3000))
+        .with_default_failover()
         .option("repl-diskless-sync-delay", "0");
     let mut nodes: Vec<Server> = (0..shards * (1 + replicas))
         .map(|_| launch.clone().settle())
@@ -261,7 +262,7 @@ fn health_names_a_lack_of_votes_and_a_primary_that_could_not_return() {
     wait_named(&nodes, "This node could not follow the next primary");
     let (has_passed, said) = status(primary, "--fail-on warning");
     let losses = "A crash would lose the last writes.\nA power cut of all machines would lose the last writes.\n\
-                  A lost machine would lose the last writes.\n";
+                  A lost machine would lose all data.\n";
     assert!(!has_passed && said.contains(losses), "{said}");
     wait_until("no critical finding", LONG, || {
         status(primary, "--fail-on critical").0
@@ -359,7 +360,7 @@ fn lossless_failover_stays_with_its_shard_until_a_primary_turns_it_off() {
     nodes.iter_mut().for_each(Server::kill9);
     nodes.iter_mut().for_each(Server::start);
     ask(&nodes[0], &["SET", "key", "kept"]).assert_ok();
-    wait_named(&nodes, "lost_machine:nothing");
+    wait_named(&nodes, "by_crash:nothing");
     wait_ok(&nodes);
     let first = with_role(&nodes, "master")[0];
     nodes[first].kill9();

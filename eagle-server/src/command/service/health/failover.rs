@@ -32,8 +32,8 @@ pub(super) fn measure(node: &Node, cluster: &Cluster, users: &mut Users) {
     let is_of_replica = cluster.topology().my_primary().is_some();
     let own = setup::of(node, users);
     node.replication.setup().set(&own);
-    let (obstacle, has_synchronous_replica) =
-        cluster.look(|state| (state.failover_obstacle(), state.has_synchronous_replica()));
+    let (obstacle, has_remote_copy) =
+        cluster.look(|state| (state.failover_obstacle(), state.has_remote_copy()));
     let (topology, replicas) = (cluster.topology(), complete_copies(node));
     let is_followed = (topology.nodes()).any(|(_, other)| {
         other.primary == Some(topology.myself()) && !super::cluster::is_unreachable(other)
@@ -66,7 +66,7 @@ pub(super) fn measure(node: &Node, cluster: &Cluster, users: &mut Users) {
             .map(|detail| Finding::warning(Reason::FailoverBlocked, detail)),
         harmful: (harms.first())
             .map(|(level, _)| Finding::new(Reason::FailoverHarmful, *level, texts.join(" "))),
-        has_synchronous_replica,
+        has_remote_copy,
         is_of_replica,
     });
 }

@@ -2,11 +2,14 @@
 
 use super::replication::complete_copies;
 use crate::node::Node;
+use crate::repl::Replica;
 use eagle_base::config::topic::lossless::LosslessMode;
 use eagle_base::config::{Config, Fsync};
 use eagle_core::pmem::MediumKind;
 use eagle_metrics::losses::Loss;
 use eagle_persist::aof::Mode;
+use std::net::SocketAddr;
+use std::sync::Arc;
 
 /// Returns the writes that each kind of failure would lose, in the order of [`FAILURES`](eagle_metrics::losses::FAILURES). Returns `None`
 /// on a replica, because a replica acknowledges no writes.
@@ -88,10 +91,15 @@ fn beyond_files(config: &Config) -> Loss {
     }
 }
 
+/// A replica that has this node's IP address is lost with the machine.
 fn by_lost_machine(node: &Node) -> Loss {
-    if covers_all_clients(node) && node.stats.measured.forecast().has_synchronous_replica {
+    let is_local = |replica: &Arc<Replica>| {
+        let own = replica.client.laddr.parse::<SocketAddr>().ok();
+        own.map(|it| it.ip()) == replica.client.peer.map(|it| it.ip())
+    };
+    if covers_all_clients(node) && node.stats.measured.forecast().has_remote_copy {
         Loss::Nothing
-    } else if complete_copies(node).is_empty() {
+    } else if complete_copies(node).iter().all(is_local) {
         Loss::Everything
     } else {
         Loss::LastWrites

@@ -92,11 +92,13 @@ impl Holder {
 }
 
 impl ClusterState {
-    /// Returns true if this primary has a replica that has received every acknowledged write.
-    pub fn has_synchronous_replica(&self) -> bool {
+    /// Returns true if a replica at another IP address has received every acknowledged write of this primary.
+    pub fn has_remote_copy(&self) -> bool {
+        let is_remote = |id| (self.lookup(id)).is_some_and(|key| self.node(key).ip != self.me().ip);
         let mut linked = self.lossless.progress.acknowledged.iter();
-        (self.committed_record())
-            .is_some_and(|record| linked.any(|(id, _)| record.members.contains(id)))
+        (self.committed_record()).is_some_and(|record| {
+            linked.any(|(id, _)| record.members.contains(id) && is_remote(id))
+        })
     }
 
     pub(super) fn holder(&self) -> Option<&Holder> {
