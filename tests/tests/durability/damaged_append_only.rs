@@ -398,16 +398,59 @@ fn a_changed_byte_is_refused_in_any_write() {
 
 #[test]
 fn a_flushall_that_is_removed_from_the_end_is_undone() {
+    for value in ["1".to_owned(), "1".repeat(2000)] {
+        undo_flushall_after(&value);
+    }
+}
+
+fn undo_flushall_after(value: &str) {
     let mut server = Launch::eagledb().option("appendonly", "yes").start();
-    let requests = [vec!["SET", "a", "1"], vec!["FLUSHALL"]];
+    let requests = [vec!["SET", "a", value], vec!["FLUSHALL"]];
     server.client().run_all(&requests);
     server.stop();
     let path = server.dir().join(FOLDER).join("appendonly.aof.1.incr.aof");
     let text = fs::read_to_string(&path).unwrap();
-    fs::write(&path, &text[..text.rfind('*').unwrap()]).unwrap();
+    // The file is cut as if both requests had reached it in one write, under one checksum.
+    let set = request(&requests[0]);
+    let before = &text[..text.find(&set).unwrap()];
+    let sum_at = before.rfind("#SUM:").unwrap();
+    let (_, earlier) = before[sum_at..].split_once('\n').unwrap();
+    let bytes = earlier.len() + set.len() + request(&requests[1]).len();
+    let cut = format!("{}#SUM:{bytes}:0:0\r\n{earlier}{set}", &before[..sum_at]);
+    fs::write(&path, cut).unwrap();
     server.start();
     server.client().call(&["SET", "b", "1"]).assert_ok();
     server.stop();
     fs::remove_file(server.dir().join("eagle.pool")).unwrap();
     assert_eq!(keys(&mut server), "ab");
+}
+
+#[test]
+fn an_earlier_file_that_has_lost_its_last_request_is_refused() {
+    let launch = Launch::eagledb().option("appendonly", "yes");
+    let mut server = launch.option("pool-path", "").start();
+    let (mut client, folder) = (server.client(), server.dir().join(FOLDER));
+    // The rewrite begins a second file, and does not end.
+    for line in [
+        "SET a 1",
+        "WAITAOF 1 0 0",
+        "SET b 1",
+        "CONFIG SET rdb-key-save-delay 1000000000",
+        "BGREWRITEAOF",
+    ] {
+        (client.call(&Vec::from_iter(line.split(' ')))).assert_no_error();
+    }
+    wait_until("the second file", LONG, || {
+        let manifest = fs::read_to_string(folder.join("appendonly.aof.manifest"));
+        manifest.is_ok_and(|text| text.contains("2.incr.aof"))
+    });
+    client.call(&["SET", "c", "1"]).assert_ok();
+    client.call(&["WAITAOF", "1", "0", "0"]).assert_no_error();
+    server.kill9();
+    let path = folder.join("appendonly.aof.1.incr.aof");
+    let text = fs::read_to_string(&path).unwrap();
+    fs::write(&path, &text[..text.rfind("#SUM:").unwrap()]).unwrap();
+    server.spawn();
+    assert!(server.wait_ready_or_end().is_err());
+    assert!(server.log().contains("the file before it has lost its end"));
 }

@@ -100,7 +100,7 @@ pub struct AppendLog {
 pub(super) struct AppendLogState {
     pub mode: Mode,
     pub terms: Terms,
-    /// True if [lines with the replication offset](super::offset) are written to the files.
+    /// True if [lines with the replication offset](super::offset) are written at once, and not only before the next request.
     pub keeps_offsets: bool,
     pub rewrite: Option<Rewrite>,
     /// A rewrite must begin as soon as possible.

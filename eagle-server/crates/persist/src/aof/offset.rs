@@ -1,5 +1,4 @@
-//! Records the replication offset in the incremental append-only files, if the node uses replication or is in a cluster. The offset is
-//! written as comment lines:
+//! Records the replication offset in the incremental append-only files, as comment lines:
 //!
 //! ```text
 //! #OFFSET:<bytes of the stream before the next request>:<hash of that number>
@@ -8,7 +7,8 @@
 //!
 //! These lines stand at the beginning of each file, and wherever the server was restarted or the replication ID changed. The requests after
 //! them are the replication stream, byte for byte. So a node that has loaded its files knows its offset, and can tell whether a replica has
-//! more data. A base file has its offset in an auxiliary RDB field instead.
+//! more data. A base file has its offset in an auxiliary RDB field instead. The offsets also show if a file has lost its end, and another
+//! one follows.
 //!
 //! After a full synchronisation, the offset in the old files is no longer valid. They then get a last line with the offset 0, so that
 //! earlier releases do not use their offset in a comparison.
@@ -79,7 +79,7 @@ fn parse_digits(digits: &[u8]) -> Option<u64> {
     (offset <= OFFSET_MAX).then_some(offset)
 }
 
-/// Makes `log` write `#OFFSET` lines into its files from now on.
+/// Makes `log` write `#OFFSET` lines at once from now on, as a node that uses replication must. Otherwise they wait for the next request.
 pub fn keep_in(log: &AppendLog) {
     log.state.lock().keeps_offsets = true;
     log.wake_writer();

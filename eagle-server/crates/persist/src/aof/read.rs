@@ -238,18 +238,21 @@ impl<R: Read> Requests<R> {
         }
         let complete = complete_len(summed);
         let ends_early = complete < len && matches!(summed.get(complete), None | Some(b'#'));
-        // The file has fewer requests than its last checksum line announces. Accept that in two cases:
+        // The file has fewer requests than its last checksum line announces. Accept that in three cases:
         // - No request follows the line. A failed write has then left only its checksum line.
         // - The write was smaller than a sector. An operator may then have removed a request such as FLUSHALL. A power cut cannot be the
         //   cause, because it would have left a broken request.
-        if ends_early && (complete == 0 || sum.bytes < SECTOR_BYTES) {
+        // - A longer write ends after a request, but not where a sector ends, and has no hole. That is such an edit too.
+        let start = self.window_at + self.at as u64;
+        let end = start + summed.len() as u64;
+        let is_edited = !(start + complete as u64).is_multiple_of(SECTOR_BYTES)
+            && !has_empty_sector(start, &summed[..complete]);
+        if ends_early && (complete == 0 || sum.bytes < SECTOR_BYTES || is_edited) {
             return Ok(());
         }
         if summed.len() < len && summed.get(complete) != Some(&b'#') {
             return Err(self.cut_write(complete)?);
         }
-        let start = self.window_at + self.at as u64;
-        let end = start + summed.len() as u64;
         if has_empty_sector(start, summed) && !self.was_synced(end)? {
             return Err(Fault::Hole);
         }

@@ -207,7 +207,7 @@ impl RewriteGuard {
         let name = temporary_base();
         let draft = Draft::create(place.path_of(&name), &base, 0o644)?;
         let mark = (lineage::FILE_NOTE, lineage::file_mark(draft.file(), &base)?);
-        let has_offset = mode != Mode::Off && log.state.lock().keeps_offsets;
+        let has_offset = mode != Mode::Off;
         let at_cut = |snapshot: &Snapshot<'_>| {
             if mode == Mode::First {
                 self.begin_first(place)?;

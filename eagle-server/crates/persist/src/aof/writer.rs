@@ -74,7 +74,7 @@ pub(super) fn run(log: &AppendLog, reader: RingReader) {
         checked_at: Instant::now(),
         stamped_s: 0,
         keeps_offsets,
-        lacks_offset: keeps_offsets,
+        lacks_offset: true,
         waker: unparker(),
     };
     progress::run("append", || writer.run());
@@ -127,7 +127,6 @@ impl AofWriter<'_> {
             progress::step();
             let (mode, terms, ends_at, base_at) = {
                 let state = self.log.state.lock();
-                self.lacks_offset |= state.keeps_offsets && !self.keeps_offsets;
                 self.keeps_offsets = state.keeps_offsets;
                 (state.mode, state.terms, state.ends_at, state.base_at)
             };
@@ -255,7 +254,7 @@ impl AofWriter<'_> {
                     switched.is_ok()
                 };
                 self.stamped_s = 0;
-                self.lacks_offset = self.keeps_offsets;
+                self.lacks_offset = true;
                 self.log.note_switched(has_switched);
             }
         }
@@ -286,7 +285,7 @@ impl AofWriter<'_> {
             // This read came after the label was read and did not fail, so it is still the same stream under a new
             // ID.
             files.rename(label::history(&label));
-            self.lacks_offset = self.keeps_offsets;
+            self.lacks_offset = true;
             self.note_offset(files, false);
         }
     }
@@ -308,6 +307,7 @@ impl AofWriter<'_> {
             self.log.schedule_rewrite(false);
         }
         let stamped = self.stamp(files, terms);
+        self.write_offset(files);
         let written = stamped.and_then(|()| files.append(&self.pending[..len], ends_between));
         match written {
             Ok(()) => {
@@ -339,9 +339,22 @@ impl AofWriter<'_> {
         }
     }
 
+    /// Writes an `#OFFSET` line without waiting for the next request, if the node uses replication.
+    fn note_offset(&mut self, files: &mut Files, syncs_at_once: bool) {
+        if !self.keeps_offsets || !self.lacks_offset {
+            return;
+        }
+        self.write_offset(files);
+        if syncs_at_once && !self.lacks_offset {
+            // Sync the `#OFFSET` line to the disk. If a power cut removed that line, the file would look as if the disk had lost all its
+            // content.
+            self.synced = None;
+        }
+    }
+
     /// Writes an `#OFFSET` line if the file needs one. If that fails, a later call tries again. The error is not reported here, because the
     /// next ordinary write reports a full disk.
-    fn note_offset(&mut self, files: &mut Files, syncs_at_once: bool) {
+    fn write_offset(&mut self, files: &mut Files) {
         if !self.lacks_offset || !files.is_between() {
             return;
         }
@@ -349,11 +362,6 @@ impl AofWriter<'_> {
             Ok(()) => self.lacks_offset = false,
             Err(error) if error.is_spoiled => self.need_base(),
             Err(_) => {}
-        }
-        if syncs_at_once && !self.lacks_offset {
-            // Sync the `#OFFSET` line to the disk. If a power cut removed that line, the file would look as if the disk had lost all its
-            // content.
-            self.synced = None;
         }
     }
 
