@@ -72,9 +72,13 @@ fn cases() -> (Vec<Line>, Vec<String>) {
 }
 
 /// The pool is so small that a server which breaks the law fails, even if it hides that from `used_memory_peak`.
-fn start() -> Server {
+fn launch() -> Launch {
     let launch = Launch::eagledb().option("dialect", "redis-8.8");
-    launch.option("pool-size", "48mb").start()
+    launch.option("pool-size", "48mb")
+}
+
+fn start() -> Server {
+    launch().start()
 }
 
 fn number(client: &mut Client, section: &str, field: &str) -> usize {
@@ -120,8 +124,12 @@ fn fault_of(client: &mut Client, line: &Line, n: usize) -> Option<String> {
         .then(|| format!("{taken} bytes for keys of {key_bytes} and requests of {sent}"))
 }
 
+/// The law holds only while no other thread stalls amid its work on the pool. So the pool is in memory, where no store waits for a busy disk,
+/// and `tests/cases/computing-tests` does not lower this module's priority.
 fn check_law(form: usize) {
-    let server = start();
+    let folder = tempfile::tempdir_in("/dev/shm").unwrap();
+    let pool = folder.path().join("eagle.pool").display().to_string();
+    let server = launch().option("pool-path", &pool).start();
     let mut client = server.client();
     let mut faults = Vec::new();
     for line in cases().0 {
