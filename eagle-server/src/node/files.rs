@@ -2,6 +2,7 @@
 
 use super::Node;
 use super::start::Start;
+use crate::session::Shown;
 use eagle_base::whole_file::superseded::SupersededPool;
 use eagle_core::store::Keyspace;
 use eagle_persist::aof::AppendLog;
@@ -111,6 +112,13 @@ impl Node {
     #[inline]
     pub(crate) fn has_disk_trouble(&self) -> bool {
         self.files.saving.is_troubled() || self.files.append_log.is_failing()
+    }
+
+    /// The stream position that the disk and the synchronous replicas must reach before these replies may be sent.
+    #[inline]
+    pub(crate) fn awaited_position(&self, shown: Shown) -> u64 {
+        let is_stuck = self.files.append_log.durable.is_stuck();
+        shown.position(self.keyspace.ring_head(), is_stuck)
     }
 
     /// Adds to the count of changes since the last snapshot.

@@ -3,8 +3,6 @@
 //!
 //! Unless all of them are known to be [exact](Shown::add_exact), they wait for the whole stream.
 
-use crate::node::Node;
-
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Shown {
     /// The commands have read or changed only data that were written before this position.
@@ -56,24 +54,22 @@ impl Shown {
         (self.position, self.replies) = (self.position.max(position), Replies::Any);
     }
 
-    /// The position that the replies of the commands must wait for. While the disk is stuck, they wait only for their data, so that the
-    /// server still answers INFO and sends its errors.
+    /// The position that the replies must wait for, if the stream ends at `head`. While the disk `is_stuck`, they wait only for their data,
+    /// so that the server still answers INFO and sends its errors.
     #[inline]
-    pub(crate) fn position(&self, node: &Node) -> u64 {
-        let head = node.keyspace.ring_head();
-        let is_exact = matches!(self.replies, Replies::Exact { .. });
-        match is_exact || node.files.append_log.durable.is_stuck() {
+    pub(crate) fn position(self, head: u64, is_stuck: bool) -> u64 {
+        match is_stuck || matches!(self.replies, Replies::Exact { .. }) {
             true => self.position.min(head),
             false => head,
         }
     }
 
-    /// The same for a buffer of `len` bytes, which may also hold messages and redirections.
+    /// What a buffer of `len` bytes shows, which may also hold messages and redirections.
     #[inline]
-    pub(crate) fn position_of_buffer(mut self, node: &Node, len: usize) -> u64 {
+    pub(crate) fn in_buffer(mut self, len: usize) -> Shown {
         if !matches!(self.replies, Replies::Exact { bytes } if bytes == len) {
             self.replies = Replies::Any;
         }
-        self.position(node)
+        self
     }
 }

@@ -68,7 +68,7 @@ impl Confirmation {
     /// stuck disk lacks, closes the connection and never completes: the next reply must not take its place.
     pub async fn given(self) {
         let node = &self.thread.node;
-        let position = self.shown.position(node);
+        let position = node.awaited_position(self.shown);
         let mut is_given = true;
         if let Some(ticket) = self.ticket {
             self.thread.send_stream();

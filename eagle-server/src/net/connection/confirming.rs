@@ -10,8 +10,8 @@ impl Connection {
     /// The stream position that the replies in `out` must wait for.
     #[inline]
     pub(in crate::net) fn shown_position(&self) -> u64 {
-        let shown = self.session.shown;
-        shown.position_of_buffer(&self.thread.node, self.out.len())
+        let shown = self.session.shown.in_buffer(self.out.len());
+        self.thread.node.awaited_position(shown)
     }
 
     /// Moves the replies that were built to the queue.
@@ -34,7 +34,8 @@ impl Connection {
                 true => Shown::ALL,
                 false => Shown::default(),
             };
-            self.await_confirmation(self.session.ticket.get(), shown.position(&self.thread.node));
+            let position = self.thread.node.awaited_position(shown);
+            self.await_confirmation(self.session.ticket.get(), position);
         }
         self.replies.push_message(reply);
     }
@@ -43,7 +44,7 @@ impl Connection {
     pub(in crate::net) fn queue_answer(&mut self, answer: Bytes) {
         self.queue_replies();
         if !answer.starts_with(b"-") {
-            self.await_confirmation(None, Shown::ALL.position(&self.thread.node));
+            self.await_confirmation(None, self.thread.node.awaited_position(Shown::ALL));
         }
         self.replies.push_message(answer);
     }

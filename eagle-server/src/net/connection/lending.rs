@@ -40,7 +40,7 @@ impl Connection {
     /// Returns true if a new reply need not wait for an earlier reply, for the disk, or for the synchronous replicas.
     fn may_send_now(&self) -> bool {
         let (gate, node) = (&self.thread.lossless, &self.thread.node);
-        let position = self.session.shown.position(node);
+        let position = node.awaited_position(self.session.shown);
         let is_confirmed =
             |ticket| gate.confirm(ticket, position, steady_ms) == Confirmation::Given;
         self.replies.is_empty()
