@@ -229,6 +229,23 @@ pub(super) fn deal_out(mut slots: SlotSet, shards: &mut [SlotSet], weights: &Wei
     }
 }
 
+/// Some of the slots `own`, but not all, that weigh as much as `other`. `None` if there are no such slots.
+pub(super) fn equal_part(
+    own: &SlotSet,
+    other: &SlotSet,
+    shards: usize,
+    weights: &Weights,
+) -> Option<SlotSet> {
+    let (mut part, mut missing) = (SlotSet::new(), weights.of(other));
+    for slot in Vec::from_iter(own.iter().skip(1)).into_iter().rev() {
+        if weights.of_slot(slot) <= missing {
+            missing -= weights.of_slot(slot);
+            part.insert(slot);
+        }
+    }
+    (!part.is_empty() && missing <= weights.goal(shards)).then_some(part)
+}
+
 /// Takes hot slots from shards that have several, while another shard has none or while they overload their shard.
 fn separate_hot(shards: &mut [SlotSet], hot: &SlotSet, weights: &Weights) {
     while let Some((giver, taker, slot)) = hot_move(shards, hot, weights) {

@@ -1,7 +1,7 @@
 //! The plan of each command. From any state that its steps pass through, a command plans the rest of its job.
 
 use super::balance::{self, Weights};
-use super::model::{Cluster, Node, Step};
+use super::model::{Cluster, Node, Step, common};
 use super::placement::choose_primaries;
 use super::steps::Plan;
 use crate::layout::slots_named;
@@ -175,13 +175,52 @@ pub(crate) fn remove(
     let mut shards = slots_of(&plan, &takers);
     let freed = drained.iter().flat_map(|node| node.slots.iter()).collect();
     balance::deal_out(freed, &mut shards, weights);
-    let wanted: Vec<_> = takers.into_iter().zip(shards).collect();
+    let mut wanted: Vec<_> = takers.into_iter().zip(shards).collect();
     for primary in drained {
+        trade_unreadable(&mut plan, primary, &mut wanted, weights)?;
         plan.move_slots(&[primary.id], &wanted)?;
         // At once, before the emptied nodes load the data of the shard that they now replicate from.
         plan.forget(|node| cluster.node(node.id).shard() == primary.id);
     }
     Ok(plan)
+}
+
+/// Serves the primaries of `wanted` that cannot read the keys of `source`. Another primary gives each as many of its own slots, and is to
+/// get those of `source` instead.
+///
+/// The slots of `source` could also pass through that primary. But after an interruption, nothing would show that they have to move on.
+fn trade_unreadable(
+    plan: &mut Plan,
+    source: &Node,
+    wanted: &mut [(NodeId, SlotSet)],
+    weights: &Weights,
+) -> Result<(), Failure> {
+    for taker in 0..wanted.len() {
+        let target = plan.after.node(wanted[taker].0);
+        let due = common(&source.slots, &wanted[taker].1);
+        if due.is_empty() || source.method_to(target).is_some() {
+            continue;
+        }
+        let reaches_both = |(id, _): &(NodeId, SlotSet)| {
+            let relay = plan.after.node(*id);
+            source.method_to(relay).is_some() && relay.method_to(target).is_some()
+        };
+        let Some(relay) = wanted.iter().position(reaches_both) else {
+            continue;
+        };
+        // With its own share, it has enough slots to trade.
+        plan.move_slots(&[source.id], &wanted[relay..=relay])?;
+        let own = &plan.after.node(wanted[relay].0).slots;
+        let Some(given) = balance::equal_part(own, &due, wanted.len(), weights) else {
+            continue;
+        };
+        for (shard, gains, loses) in [(relay, &due, &given), (taker, &given, &due)] {
+            wanted[shard].1.union_with(gains);
+            wanted[shard].1.subtract(loses);
+        }
+        plan.move_slots(&[wanted[relay].0], &wanted[taker..=taker])?;
+    }
+    Ok(())
 }
 
 /// Puts the second node of each pair in the place of the first, which is `None` if an earlier run has removed it.

@@ -302,10 +302,7 @@ fn keys_that_the_target_cannot_read_pass_through_eagledb() {
     let mut cluster = created("a1 b1 c1", 0);
     (cluster.nodes[1].release, cluster.nodes[1].protocol) = (Release::Redis(7, 0), None);
     cluster.nodes[2].release = Release::Valkey(9, 1);
-    for step in shrink(&cluster, &[id(2)]).unwrap().steps {
-        check_safe(&cluster, &step);
-        cluster.apply(&step);
-    }
+    let cluster = outcome(&cluster, |cluster| shrink(cluster, &[id(2)]));
     assert_eq!(shape(&cluster), [(8192, 0); 2]);
 }
 
