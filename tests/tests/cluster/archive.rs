@@ -291,6 +291,20 @@ fn the_stream_shows_a_migration_of_empty_slots() {
     assert!(marks.contains("owned=8000-16383 arriving=0-99 "), "{marks}");
 }
 
+#[test]
+fn the_stream_shows_an_empty_slot_that_moves_key_by_key() {
+    let cluster = two_shards(Launch::eagledb().option("archive-mode", "yes"));
+    let mut target = cluster.nodes[1].client();
+    let start = must(&mut target, "ARCHIVE READ START 0").items()[1].int();
+    let [from, to] = [0, 1].map(|index| cluster.id(index));
+    target.run_all(&[
+        vec!["CLUSTER", "SETSLOT", "5", "IMPORTING", &from],
+        vec!["CLUSTER", "SETSLOT", "5", "NODE", &to],
+    ]);
+    let marks = stream_from(&mut target, &start.to_string()).unwrap();
+    assert!(marks.contains("importing=5-5"), "{marks}");
+}
+
 /// Amid a MIGRATE both nodes have the key. COPY makes that moment last.
 #[test]
 fn a_key_in_transit_is_restored_once_as_its_owner_has_it() {
@@ -313,20 +327,16 @@ fn a_key_in_transit_is_restored_once_as_its_owner_has_it() {
         &format!("CLUSTER SETSLOT {slot} MIGRATING {}", cluster.id(1)),
     );
     let port = cluster.nodes[1].port();
-    for rest in [
-        "{b}moved 0 60000",
-        "{b}both 0 60000 COPY",
-        "{b}expires 0 60000 COPY",
-    ] {
-        must_run(&mut source, &format!("MIGRATE 127.0.0.1 {port} {rest}"));
+    for line in ["ASKING", "SET {b}expires 4"] {
+        must_run(&mut target, line);
     }
-    for line in [
-        "SET {b}both newer",
-        "DEBUG SET-ACTIVE-EXPIRE 0",
-        "PEXPIRE {b}expires 1",
-    ] {
+    for line in ["DEBUG SET-ACTIVE-EXPIRE 0", "PEXPIRE {b}expires 1"] {
         must_run(&mut source, line);
     }
+    for rest in ["{b}moved 0 60000", "{b}both 0 60000 COPY"] {
+        must_run(&mut source, &format!("MIGRATE 127.0.0.1 {port} {rest}"));
+    }
+    must_run(&mut source, "SET {b}both newer");
     let at = shown(wait_archived(&mut source));
 
     let single = Launch::eagledb().start_alone();
@@ -548,6 +558,35 @@ fn adding_and_removing_a_shard_leaves_no_gap() {
     let single = Launch::eagledb().start_alone();
     restore(&single, archive, "latest", &[]).success();
     assert_same(&facts(primaries(&cluster)), &facts([single.client()]));
+}
+
+#[test]
+fn no_slot_moves_to_a_node_at_which_the_archiver_cannot_log_in() {
+    let folder = TempDir::new().unwrap();
+    let archive = text(folder.path());
+    let first = one_shard(Launch::eagledb());
+    let mut client = first.client();
+    let archiver = start_archiver(&first, archive, &QUICK);
+    // The archiver's open connection stays logged in.
+    must_run(&mut client, "CONFIG SET requirepass new");
+    let new = node(Launch::eagledb()).start();
+    must_run(&mut new.client(), "CONFIG SET requirepass new");
+    let (address, port) = (new.address(), first.port().to_string());
+    let add = [
+        "cluster", "add", &address, "-p", &port, "--pass", "new", "--yes",
+    ];
+    let said = admin::run(&add).failure();
+    assert!(said.contains("The slots have not moved"), "{said}");
+    let nodes = must(&mut client, "CLUSTER NODES").text();
+    assert!(nodes.contains(" 0-16383"), "{nodes}");
+
+    eagledb_tests::archives::stop(archiver);
+    let line = ["archive", "run", archive, "-p", &port, "--pass", "new"];
+    let archiver = Running::start(&[&line[..], &QUICK].concat());
+    admin::run(&add).success();
+    wait_archived(&mut client);
+    let said = eagledb_tests::archives::stop(archiver);
+    assert!(!said.contains("GAP"), "{said}");
 }
 
 #[test]

@@ -14,7 +14,7 @@ use eagledb_tests::archives::{
 };
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::sketches::{must, must_run};
-use eagledb_tests::{Cluster, Launch, Seeds, Server, damage, wait_until};
+use eagledb_tests::{Cluster, Launch, Seeds, Server, damage, moves, wait_until};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
@@ -351,10 +351,9 @@ fn a_standby_reaches_the_end_of_an_archive_that_stops_just_after_a_move() {
     assert_eq!(count_keys(sites.standby()), (KEYS, 0));
 }
 
-#[test]
-fn a_standby_keeps_the_keys_of_slots_that_a_living_shard_has_lost() {
-    let mut sites = Sites::start(alone(standby()));
-    let [mut first, mut second] = [0, 1].map(|index| sites.source.nodes[index].client());
+/// Gives the slots 0 to 3999 of the first shard to another node, without their keys.
+fn take_slots(source: &Cluster, taker: usize) {
+    let [mut first, mut second] = [0, taker].map(|index| source.nodes[index].client());
     let lines = [
         "CLUSTER BUMPEPOCH",
         "CLUSTER DELSLOTSRANGE 0 3999",
@@ -371,6 +370,37 @@ fn a_standby_keeps_the_keys_of_slots_that_a_living_shard_has_lost() {
             .error()
             .is_some_and(|it| it.starts_with("MOVED"))
     });
+}
+
+#[test]
+fn a_standby_keeps_the_keys_of_slots_that_a_living_shard_has_lost() {
+    let mut sites = Sites::start(alone(standby()));
+    take_slots(&sites.source, 1);
+    assert!(sites.settle(false));
+    sites.check_stop();
+}
+
+#[test]
+fn a_migration_does_not_excuse_the_loss_of_other_slots() {
+    let mut sites = Sites::start(alone(standby()));
+    let source = &sites.source;
+    moves::begin(&mut source.nodes[0].client(), (7000, 7999), &source.id(1)).assert_ok();
+    moves::wait_state(&source.nodes[0], "success");
+    source.wait_agreed();
+    take_slots(source, 1);
+    assert!(sites.settle(false));
+    sites.check_stop();
+}
+
+#[test]
+fn a_standby_keeps_the_keys_of_slots_that_a_new_node_takes_while_the_archiver_is_away() {
+    let mut sites = Sites::start(alone(standby()));
+    stop(sites.archiver.take().unwrap());
+    let new = sites.source.add_master(archived());
+    take_slots(&sites.source, new);
+    sites.source.wait_agreed();
+    let archive = text(sites.archive.path());
+    sites.archiver = Some(start_archiver(&sites.source.nodes[0], archive, &QUICK));
     assert!(sites.settle(false));
     sites.check_stop();
 }

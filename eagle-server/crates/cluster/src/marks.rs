@@ -178,6 +178,18 @@ impl Marks {
         self.append_unless_recent(keyspace, cluster, IDLE_MS);
     }
 
+    /// Makes the stream show that this node imports `slot` key by key, if it does. Call it before the import ends, with a slot locked. An
+    /// empty slot brings no write that would add the mark.
+    pub fn show_import(&self, keyspace: &Keyspace, cluster: &Cluster, slot: u16) {
+        let has_slot = |claim: &Claim| claim.importing.contains(slot);
+        if self.is_asked.load(Ordering::Relaxed)
+            && !self.state.lock().claim.as_ref().is_some_and(has_slot)
+            && has_slot(&cluster.topology().my_claim())
+        {
+            self.append(keyspace, Some(cluster));
+        }
+    }
+
     /// Makes the next marks repeat the time and the claim, for a reader that begins at the head of the stream.
     pub fn repeat(&self) {
         self.state.lock().claim = None;

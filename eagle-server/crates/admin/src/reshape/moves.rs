@@ -6,17 +6,24 @@ use super::{atomic, key_by_key};
 use crate::layout::{AGREE_TIMEOUT, Layout};
 use crate::outcome::{Failure, fail};
 use crate::peer::{Peer, field_of, items_of, text_of};
-use crate::waiting::{self, wait_for, wait_for_running};
+use crate::waiting::{wait_for, wait_for_running};
 use eagle_core::resp::Reply;
+use eagle_metrics::health::Reason;
 use std::time::Duration;
 
 pub(super) fn run(nodes: &Nodes<'_>, transfer: &Transfer, method: Method) -> Result<(), Failure> {
     wait_until_up(&mut nodes.peer(transfer.target))?;
+    if nodes
+        .peer(transfer.source)
+        .section("archive")?
+        .number("archive_mode")
+        == 1
+    {
+        for end in [transfer.target, transfer.source] {
+            wait_until_archived(&mut nodes.peer(end))?;
+        }
+    }
     copy_libraries(
-        &mut nodes.peer(transfer.source),
-        &mut nodes.peer(transfer.target),
-    )?;
-    wait_until_archived(
         &mut nodes.peer(transfer.source),
         &mut nodes.peer(transfer.target),
     )?;
@@ -46,23 +53,47 @@ fn wait_until_up(target: &mut Peer<'_>) -> Result<(), Failure> {
     )
 }
 
-/// If slots reach a node before its first snapshot, the archive has a gap. A failing archiver does not stop the move.
-fn wait_until_archived(source: &mut Peer<'_>, target: &mut Peer<'_>) -> Result<(), Failure> {
-    const WAIT_MS_MAX: u64 = 15_000;
-    let is_archived = |peer: &mut Peer<'_>| {
-        peer.section("archive").is_ok_and(|info| {
-            info.number("archive_has_snapshot") == 1 && info.number("archive_lag_ms") < WAIT_MS_MAX
-        })
+/// If slots move while the archiver does not follow both ends, the archive has a gap.
+fn wait_until_archived(peer: &mut Peer<'_>) -> Result<(), Failure> {
+    /// The longest wait for a sign of life from the archiver. Its snapshot may take longer.
+    const SILENCE_MAX: Duration = Duration::from_secs(20);
+    let what = format!("{} to be archived", peer.address);
+    let has = |peer: &mut Peer<'_>, reason: Reason| {
+        let health = peer.section("health")?;
+        Ok::<_, Failure>(
+            !health
+                .text(&format!("finding_{}", reason.name()))
+                .is_empty(),
+        )
     };
-    if is_archived(source) {
-        let what = format!("{} to be archived", target.address);
-        let probe = || match is_archived(target) {
-            true => Ok(()),
-            false => fail("it has no snapshot yet"),
+    let last_segment = |peer: &mut Peer<'_>| {
+        Ok::<_, Failure>(peer.section("archive")?.number("archive_last_segment"))
+    };
+    loop {
+        let before = last_segment(peer)?;
+        let mut has_snapshot = false;
+        let waited = wait_for(&what, SILENCE_MAX, || {
+            has_snapshot = peer.section("archive")?.number("archive_has_snapshot") == 1;
+            match has_snapshot {
+                false => fail("the archive has no snapshot of it"),
+                true if has(peer, Reason::ArchiveBehind)? => fail("the archive is behind"),
+                true => Ok(()),
+            }
+        });
+        let failure = match waited {
+            Err(failure) if !failure.is_interrupted() => failure,
+            other => return other,
         };
-        wait_for(&what, Duration::from_millis(WAIT_MS_MAX), probe).or_else(|_| waiting::go_on())?;
+        if has_snapshot
+            || last_segment(peer)? == before
+            || has(peer, Reason::ArchiveSnapshotFailed)?
+        {
+            return Err(failure.and(
+                "The slots have not moved, because the archive would get a gap. Check that `eagledb archive run` is running, and can \
+                 log in at all nodes. If you keep no archive, set `archive-mode no` at all nodes.",
+            ));
+        }
     }
-    Ok(())
 }
 
 /// Gives the target the function libraries that it lacks, because clients will call them for the moved keys.

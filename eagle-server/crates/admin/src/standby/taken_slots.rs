@@ -2,6 +2,8 @@
 //!
 //! In the replication stream, such a change looks like the migration of an empty slot, so the archiver does not notice a loss of data. Only
 //! the standby knows whether the slots had keys.
+//!
+//! The same goes for slots that a shard has got while the archive lacked its stream. Nothing shows that their keys came with them.
 
 use super::follower::{Follower, Target};
 use crate::archive::choice::Point;
@@ -9,7 +11,8 @@ use crate::comparison::{Reader, scan};
 use crate::layout::slot_ranges;
 use crate::outcome::Failure;
 use crate::peer::{Peer, number_of, request};
-use eagle_archive::catalogue::Track;
+use eagle_archive::catalogue::{Catalogue, Track};
+use eagle_archive::timeline::common;
 use eagle_cluster::SlotSet;
 use eagle_core::store::key_slot;
 
@@ -26,14 +29,19 @@ impl Follower<'_> {
             return Ok(None);
         };
         let mut taken = SlotSet::new();
-        for timeline in self.log.state.catalogue.timelines() {
+        let catalogue = &self.log.state.catalogue;
+        for timeline in catalogue.timelines() {
             let bound = |point: Point, other_ms| match point.timeline == timeline.number {
                 true => point.instant_ms,
                 false => other_ms,
             };
             if (own.timeline..=next.timeline).contains(&timeline.number) {
                 for track in &timeline.tracks {
-                    taken.union_with(&taken_by(track, bound(own, 0), bound(next, u64::MAX)));
+                    let (from_ms, to_ms) = (bound(own, 0), bound(next, u64::MAX));
+                    taken.union_with(&taken_by(track, from_ms, to_ms));
+                    if track.claims_before(from_ms) == 0 && track.claims_before(to_ms) > 0 {
+                        taken.union_with(&taken_unseen(catalogue, track, own));
+                    }
                 }
             }
         }
@@ -55,11 +63,13 @@ impl Follower<'_> {
 }
 
 pub(super) fn reason(slots: &str) -> String {
-    format!("At the source, the slots {slots} got a new owner without their keys.")
+    format!(
+        "At the source, the slots {slots} got a new owner, and the archive shows no migration of their keys."
+    )
 }
 
-/// Returns the slots that the shard of `track` gained between `from_ms` and `to_ms` without a migration. These are the slots that it gained
-/// while it was not importing any slot.
+/// Returns the slots that the shard of `track` gained between `from_ms` and `to_ms` without a migration. These are the slots that it had not
+/// been importing.
 fn taken_by(track: &Track, from_ms: u64, to_ms: u64) -> SlotSet {
     let mut taken = SlotSet::new();
     for index in track.claims_before(from_ms).max(1)..track.claims_before(to_ms) {
@@ -67,11 +77,45 @@ fn taken_by(track: &Track, from_ms: u64, to_ms: u64) -> SlotSet {
         let mut gained = record.claim().owned;
         gained.subtract(&track.claims[index - 1].claim().owned);
         let first = track.claims_before(record.after_ms.saturating_sub(MIGRATION_MS));
-        let recent = track.claims[first.saturating_sub(1)..=index].iter().rev();
-        let mut recent = recent.map(|it| it.claim());
-        if !gained.is_empty() && recent.all(|it| it.arriving.is_empty() && it.importing.is_empty())
-        {
-            taken.union_with(&gained);
+        for recent in &track.claims[first.saturating_sub(1)..=index] {
+            if gained.is_empty() {
+                break;
+            }
+            let claim = recent.claim();
+            gained.subtract(&claim.arriving);
+            gained.subtract(&claim.importing);
+        }
+        taken.union_with(&gained);
+    }
+    taken
+}
+
+/// Returns the slots that `track` has from its beginning, but that other shards had at the standby's point `own`. It leaves out those whose
+/// migration shows in an earlier track of the shard, or in the track of a former owner.
+fn taken_unseen(catalogue: &Catalogue, track: &Track, own: Point) -> SlotSet {
+    let is_same_shard = |other: &Track| other.node == track.node || other.shard == track.shard;
+    let timeline = catalogue.timeline(own.timeline).map(|it| it.surviving());
+    let plan = timeline.as_ref().and_then(|it| it.plan(own.instant_ms));
+    let first = track.claims[0].claim().owned;
+    let mut taken = SlotSet::new();
+    for share in plan
+        .iter()
+        .flat_map(|it| &it.shares)
+        .filter(|it| !is_same_shard(it.track))
+    {
+        let mut slots = common(&share.slots, &first);
+        for later in &share.track.claims[share.track.claims_before(own.instant_ms)..] {
+            slots.subtract(&later.claim().migrating);
+        }
+        taken.union_with(&slots);
+    }
+    for earlier in catalogue
+        .tracks()
+        .filter(|it| it.id < track.id && is_same_shard(it))
+    {
+        let claim = earlier.last_claim();
+        for slots in [claim.owned, claim.arriving, claim.importing] {
+            taken.subtract(&slots);
         }
     }
     taken

@@ -13,7 +13,9 @@ use crate::repl::{Phase, Replica};
 use crate::session::{Origin, ToldReplicas};
 use eagle_base::clock::steady_ms;
 use eagle_base::propagation::request;
+use eagle_cluster::SLOT_COUNT;
 use eagle_core::store::{DATABASES_MAX, View};
+use eagle_core::text::integer::parse_u64;
 
 /// How long replicas are waited for without a TIMEOUT.
 const TIMEOUT_MS: u64 = 2000;
@@ -83,9 +85,24 @@ fn setslot(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     {
         return Ok(flow);
     }
+    show_import(cx, slot, action);
     take_slots(cx, |state, view, now_ms| {
         state.set_slot(slot, action, |slot| keys_in(view, slot), now_ms)
     })
+}
+
+/// Lets an archive see an import that is about to end. A standby stops if slots get a new owner without one.
+fn show_import(cx: &Context<'_>, slot: &[u8], action: &[&[u8]]) {
+    let node = cx.node;
+    let slot = parse_u64(slot).filter(|slot| *slot < u64::from(SLOT_COUNT));
+    if let (Some(cluster), Some(slot), [word, _]) = (&node.cluster, slot, action)
+        && word.eq_ignore_ascii_case(b"NODE")
+        && node.keeps_stream()
+        && !node.holds_own_writes()
+    {
+        let marks = &node.archiving().marks;
+        marks.show_import(&node.keyspace, cluster, slot as u16);
+    }
 }
 
 /// How many databases have keys in a slot. Expired keys do not count: GETKEYSINSLOT, with which clients move keys, does
