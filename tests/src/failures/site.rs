@@ -143,7 +143,12 @@ impl Site {
         let prepare = |node: Node| {
             let under = hosts.on(node);
             let under: Vec<&str> = under.iter().map(String::as_str).collect();
-            (certificates.iter().fold(preset.launch(), Launch::tls))
+            let launch = match preset {
+                // The checker requires that a cache too keeps what all nodes of a shard have had.
+                Preset::Cache => preset.launch().option("replica-drop-outdated-cache", "no"),
+                _ => preset.launch(),
+            };
+            (certificates.iter().fold(launch, Launch::tls))
                 .config_file("")
                 .cluster_node(NODE_TIMEOUT_MS)
                 .option("bind", &hosts.address(node).to_string())

@@ -56,7 +56,7 @@ pub fn a_line_of_text_is_in_the_stream() {
     let mut link = accept_replica(&listener).expect("a replica");
     let whole = "*3\r\n$3\r\nSET\r\n$5\r\nfirst\r\n$1\r\n1\r\n";
     write!(link, "{whole}SET second 2\r\n").expect("the replica reads");
-    let mut has = |key: &str| client.call(&["EXISTS", key]).int() == 1;
+    let mut has = |key: &str| client.call(&["EXISTS", key]) == Reply::Int(1);
     wait_until("the replica to read", PATIENCE, || {
         is_closed(&mut link) || has("second")
     });

@@ -3,6 +3,7 @@
 use crate::kept_copies::{launch, pair};
 use crate::lossless::{serve, served};
 use crate::lost_data::write;
+use crate::move_pair::run;
 use eagledb_tests::replicas::{LONG, wait_online};
 use eagledb_tests::{Cluster, Launch, Server, wait_until};
 
@@ -55,4 +56,29 @@ fn a_replica_that_is_promoted_by_hand_drops_its_keys_only_if_it_was_down() {
         assert_eq!(replies[2].is_nil(), was_down);
         assert_eq!(served(&replica, &["GET", "new"]).text(), "1");
     }
+}
+
+#[test]
+fn a_replica_that_was_cut_off_for_long_drops_its_keys() {
+    let [primary, replica] = pair(cache(), cache());
+    let mut client = primary.client();
+    for line in [
+        "ACL SETUSER default -psync -sync",
+        "CLIENT KILL TYPE replica",
+        "DEL bar",
+    ] {
+        run(&mut client, line).assert_no_error();
+    }
+    let client = &mut replica.client();
+    run(
+        client,
+        "CONFIG SET repl-timeout 1 repl-ping-replica-period 1",
+    )
+    .assert_ok();
+    wait_until("the copy to be old", LONG, || {
+        client.info_number("replication", "master_link_down_since_seconds") > Some(2)
+    });
+    assert_eq!(run(client, "GET bar").text(), "first");
+    run(client, "REPLICAOF NO ONE").assert_ok();
+    assert!(run(client, "GET bar").is_nil());
 }

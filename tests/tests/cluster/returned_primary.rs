@@ -3,6 +3,7 @@
 use crate::kept_copies::{has_kept, health, kept, launch, pair, release, wait_held};
 use crate::lossless::{serve, served};
 use crate::lost_data::{cut_power, write};
+use eagledb_tests::clock::Clock;
 use eagledb_tests::preset::Preset;
 use eagledb_tests::replicas::{LONG, follow, wait_linked};
 use eagledb_tests::{Launch, Server, wait_until};
@@ -92,6 +93,20 @@ fn a_primary_whose_replica_stays_away_goes_on() {
     cut_power(&mut primary);
     primary.start();
     assert!(primary.client().call(&["GET", "bar"]).is_nil());
+}
+
+#[test]
+fn a_replica_that_returns_much_later_does_not_stop_its_primary() {
+    let clock = Clock::ahead(0);
+    let [mut primary, mut replica] = pair(clock.give_to(launch()), launch());
+    replica.kill9();
+    lose_disk(&mut primary);
+    primary.start();
+    serve(&primary, &["SET", "bar", "second"]);
+    clock.set_ahead(3600);
+    replica.start();
+    wait_linked(&replica);
+    assert!(has_kept(&replica, "first"));
 }
 
 #[test]

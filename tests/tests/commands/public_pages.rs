@@ -86,7 +86,7 @@ fn feed(replica: &Server, records: &[u8], stream: &[u8]) -> (TcpListener, TcpStr
     for line in BufReader::new(link.try_clone().unwrap()).lines() {
         match line.unwrap().as_str() {
             "PING" => link.write_all(b"+PONG\r\n").unwrap(),
-            "REPLCONF" | "HELLO" => link.write_all(b"+OK\r\n").unwrap(),
+            "REPLCONF" | "HELLO" | "INFO" => link.write_all(b"+OK\r\n").unwrap(),
             "PSYNC" => break,
             _ => {}
         }

@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
 use eagledb_tests::replicas::LONG;
-use eagledb_tests::{Kind, Launch, Server, wait_until};
+use eagledb_tests::{Kind, Launch, Reply, Server, wait_until};
 
 /// The replication ID of the primary.
 const ID: &str = "0123456789abcdef0123456789abcdef01234567";
@@ -94,7 +94,7 @@ fn request(words: &[&str]) -> String {
 fn wait_for_key(server: &Server, key: &str) {
     let mut client = server.client();
     wait_until("the replica to apply the stream", LONG, || {
-        client.call(&["EXISTS", key]).int() == 1
+        client.call(&["EXISTS", key]) == Reply::Int(1)
     });
 }
 

@@ -106,7 +106,7 @@ fn append_only_files_that_lack_a_write_replace_no_pool() {
     ];
     for requests in ways {
         let launch = Launch::eagledb().option("appendonly", "yes");
-        let launch = launch.option("enable-debug-command", "yes");
+        let launch = launch.option("replica-serve-before-sync", "yes");
         let mut server = launch.option("replica-read-only", "no").start();
         write(&server);
         for request in requests {

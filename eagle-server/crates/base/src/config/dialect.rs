@@ -177,7 +177,7 @@ differences! {
     latency_has_totals: bool = [false, false, true];
     /// What INFO says if there were more error codes than are counted.
     error_overflow: ErrorOverflow = [ErrorOverflow::Ignored, ErrorOverflow::EndsCounting, ErrorOverflow::CountedApart];
-    /// Client-side caching tracks all keys that a script has declared, besides those that it reads.
+    /// Client-side caching tracks the keys that a script declared, not the keys that it read.
     scripts_track_declared_keys: bool = [true, false, false];
     /// RANDOMKEY returns an expired key if all keys have expired and cannot be deleted now.
     randomkey_names_kept_key: bool = [false, true, true];
@@ -380,7 +380,7 @@ differences! {
 
     /// CLUSTER INFO also counts the nodes that are suspected or have failed.
     counts_failed_nodes: bool = [false, false, true];
-    /// CLUSTER SETSLOT goes to the replicas first, also without a TIMEOUT.
+    /// CLUSTER SETSLOT fails if it cannot reach the replicas first, also without a TIMEOUT.
     sends_set_slot_to_replicas: bool = [false, false, true];
     /// CLUSTER KEYSLOT answers outside of a cluster too.
     keyslot_without_cluster: bool = [false, false, true];
