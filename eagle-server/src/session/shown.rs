@@ -37,6 +37,11 @@ impl Shown {
         (self.position, self.replies) = (0, Replies::None);
     }
 
+    /// Whether a command has written, or may have read any data.
+    pub(crate) fn has_all(self) -> bool {
+        self.position == u64::MAX
+    }
+
     /// Adds a reply of `bytes` that shows nothing behind `position`.
     pub(crate) fn add_exact(&mut self, position: u64, bytes: usize) {
         self.position = self.position.max(position);

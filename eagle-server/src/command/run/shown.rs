@@ -44,6 +44,9 @@ pub(super) fn note(
     }
     let is_late = !matches!(outcome, Ok(Flow::Done) | Err(_));
     let shown = &mut cx.session.shown;
+    if writes && !shown.has_all() && cx.view.dirty() != 0 {
+        durable.note_writer();
+    }
     if is_late {
         shown.is_late_data = reads || writes;
         shown.add(if reads { u64::MAX } else { position });

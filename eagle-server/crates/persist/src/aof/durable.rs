@@ -34,6 +34,8 @@ pub struct Durable {
     position: AtomicU64,
     /// How often all waits were ended at once. After that, positions may start again from 0.
     round: AtomicU64,
+    /// See [`Durable::note_writer`].
+    writers: AtomicU64,
     waiting: Mutex<Vec<(u64, Waker)>>,
 }
 
@@ -83,6 +85,15 @@ impl Durable {
             }
             !is_held || until.is_reached()
         }
+    }
+
+    /// Counts a client that is about to commit a write, and will wait for its sync. A pipeline counts once.
+    pub fn note_writer(&self) {
+        self.writers.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn writers(&self) -> u64 {
+        self.writers.load(Ordering::Relaxed)
     }
 
     /// The current failures, as bits.

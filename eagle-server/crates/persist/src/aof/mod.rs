@@ -35,6 +35,7 @@
 
 mod durable;
 mod files;
+mod gathering;
 mod growing;
 mod left_at;
 mod log;

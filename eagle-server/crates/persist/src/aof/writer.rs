@@ -14,6 +14,7 @@
 
 use super::durable::{ROOM_IS_SHORT, SYNC_FAILED, WRITES_FAIL};
 use super::files::{AppendError, Files};
+use super::gathering::Gathering;
 use super::growing::GrowingFile;
 use super::log::{AppendLog, Mode, Terms};
 use super::spare_room::SpareRoom;
@@ -63,6 +64,7 @@ pub(super) fn run(log: &AppendLog, reader: RingReader) {
         reader,
         pending: Vec::new(),
         needs_sync: false,
+        gathering: Gathering::default(),
         spare_room: SpareRoom::default(),
         spare_tried_at: None,
         failed_at: None,
@@ -89,6 +91,7 @@ struct AofWriter<'l> {
     pending: Vec<u8>,
     /// No reply may be sent before its changes are synced, even if the disk fails.
     needs_sync: bool,
+    gathering: Gathering,
     spare_room: SpareRoom,
     /// When this thread has last tried to get the spare room. `None` if it needs none.
     spare_tried_at: Option<Instant>,
@@ -132,11 +135,15 @@ impl AofWriter<'_> {
             };
             self.needs_sync = mode == Mode::On && terms.wait_for_disk();
             self.keep_spare_room();
+            if self.reader.behind().0 > 0 {
+                self.gathering.wait(&self.log.durable);
+            }
             let round = self.log.on_disk.round();
             let Ok((read, ends_between)) = self.read() else {
                 self.void_offset();
                 return self.log.break_off();
             };
+            self.gathering.note_read(&self.log.durable);
             if !self.write(mode, terms, ends_between, ends_at.is_some()) {
                 return;
             }
@@ -433,6 +440,7 @@ impl AofWriter<'_> {
                 if let Err(error) = file.sync() {
                     return self.note_sync_failed(&error);
                 }
+                self.gathering.note_synced(&self.log.durable);
                 // Record the synced offset before the waiting replies are released, because a client may send WAITAOF right after its
                 // reply.
                 note_on_disk(Some(position));
