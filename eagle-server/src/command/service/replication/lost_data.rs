@@ -20,8 +20,8 @@ use eagle_base::position::Cause;
 use eagle_core::store::Access;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// How long clients wait for a replica to connect, if the primary knows of its loss. A replica tries once a second.
-const REPLICAS_WAIT_MS: u64 = 2000;
+/// The longest time that clients wait for a replica to connect, if the primary knows of its loss. A replica tries once a second.
+const REPLICAS_WAIT_MS: u64 = 5000;
 
 /// A primary that has keys, and has served for this long since its loss, is not held. Its clients have gone on, so a replica that returns
 /// only now must not take its place.
