@@ -7,6 +7,7 @@
 
 use std::time::{Duration, Instant};
 
+use eagledb_tests::preset::Preset;
 use eagledb_tests::server::check_pool;
 use eagledb_tests::{Launch, Server, Shape, Writer, check_deadline, skip, wait_served};
 use rand::rngs::SmallRng;
@@ -27,6 +28,15 @@ fn from_env(name: &str, default: u64) -> u64 {
 #[test]
 fn every_acknowledged_write_survives_kill_9() {
     kill_again_and_again(Launch::eagledb().on_all_threads(), ROUNDS);
+}
+
+#[test]
+fn every_acknowledged_write_survives_kill_9_with_no_options_and_with_each_preset() {
+    for preset in Preset::ALL {
+        // On a busy disk, a round with an fsync for each write may end before its first reply.
+        let rounds = if preset == Preset::Durable { 2 } else { 6 };
+        kill_again_and_again(preset.launch(), rounds);
+    }
 }
 
 /// A pool in memory, which also has the log ring.
