@@ -3,6 +3,7 @@
 use crate::command::lossless_settings::{apply, is_on, reconnect};
 use crate::command::{ancestry, fsync_claim};
 use crate::node::Node;
+use eagle_base::config::topic::preset::Preset;
 use eagle_cluster::Cluster;
 use eagle_cluster::lossless::{DataSource, Loaded};
 use eagle_cluster::state::ClusterState;
@@ -65,10 +66,12 @@ pub(super) fn start(
     let (node, gate) = (node.clone(), cluster.gate().clone());
     let files_end = node.files.start.files_end();
     // Append-only files of an earlier release have no replication offset, so they cannot be compared with a replica's data. Trust them
-    // without a comparison if they were fsynced before each reply, because a replica may have fewer writes.
+    // without a comparison if they were fsynced before each reply, because a replica may have fewer writes. Those releases had no presets,
+    // so the fsyncs of `preset durable` say nothing about their files.
     let is_beyond_comparison = source == DataSource::AppendOnlyFiles
         && files_end.is_some_and(|end| end.offset.is_none() && end.has_changes_without_offset)
         && fsync_claim::fsyncs_always(&node)
+        && node.config.load().preset.preset != Preset::Durable
         && !node.replication.following.is_replica();
     let loaded = Loaded {
         source,

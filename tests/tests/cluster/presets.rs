@@ -83,7 +83,7 @@ fn the_harness_overrides_no_default_of_a_preset() {
         ]);
         let launched = preset::eagledb().cluster_node(5000).start();
         let expected = match preset {
-            Preset::None => ["redis-7.0", "no", "no", "no"],
+            Preset::None => ["redis-7.0", "yes", "auto", "no"],
             Preset::Durable => ["redis-8.8", "yes", "yes", "yes"],
             Preset::Cache => ["redis-8.8", "no", "no", "yes"],
         };
@@ -96,15 +96,10 @@ fn the_harness_overrides_no_default_of_a_preset() {
                 "cluster-lossless",
                 "string-compression",
             ];
-            let (save, mut expected) = (get("save"), expected);
-            // Without a preset, the log is on unless `save ""` turns it off.
-            if preset == Preset::None && !save.is_empty() {
-                expected[1] = "yes";
-            }
             assert_eq!(names.map(&mut get), expected);
-            save
+            get("save")
         });
-        assert!(preset == Preset::None || saves[0] == saves[1], "{saves:?}");
+        assert_eq!(saves[0], saves[1]);
     }
 }
 
