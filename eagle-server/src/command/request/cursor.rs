@@ -48,7 +48,7 @@ impl Cursor {
 }
 
 impl Context<'_> {
-    /// Runs one step of the scan of a table, and returns the next cursor. `scan` gets a position, and returns the next one, or 0 at the end.
+    /// Runs one step of a table's scan, and returns the next cursor. `scan` gets a position, and returns the next one, or 0 at the end.
     ///
     /// A cursor that comes from another node's pool restarts the scan, because each pool orders its elements differently. After a few
     /// restarts, a replica refuses such a cursor. Otherwise a scan that alternates between the nodes of a shard would never end.
