@@ -17,6 +17,8 @@ pub struct Replication {
     pub following: Following,
     /// Why this node does not know whether a key exists, if it does not.
     pub(crate) doubt: Doubts,
+    /// At the last look, this node was a replica in a cluster of caches, and its copy was outdated.
+    pub(crate) seems_outdated: AtomicBool,
     /// The state of FAILOVER.
     pub failover: Failover,
     /// The replicas of this node.
@@ -52,6 +54,7 @@ impl Replication {
             replicas: Arc::new(Replicas::new(steady_s())),
             following: Default::default(),
             doubt: Default::default(),
+            seems_outdated: Default::default(),
             failover: Default::default(),
             syncs: Default::default(),
             archiving: Default::default(),

@@ -5,7 +5,7 @@ use crate::lossless::{serve, served};
 use crate::lost_data::write;
 use crate::move_pair::run;
 use eagledb_tests::replicas::{LONG, wait_online};
-use eagledb_tests::{Cluster, Launch, Server, wait_until};
+use eagledb_tests::{Cluster, Launch, Reply, Server, wait_until};
 
 fn cache() -> Launch {
     launch().option("preset", "cache")
@@ -35,8 +35,12 @@ fn an_elected_replica_drops_its_keys_only_if_it_was_down() {
             unreachable!()
         };
         fail(primary, replica, was_down);
+        let mut client = replica.client();
         wait_until("the election", LONG, || {
-            replica.client().info("role") == "master"
+            let is_stale = |reply: &Reply| reply.error().is_none() && !reply.is_nil();
+            let replies = client.pipeline(&vec![vec!["GET", "bar"]; 50]);
+            assert!(!was_down || !replies.iter().any(is_stale));
+            client.info("role") == "master"
         });
         assert_eq!(served(replica, &["GET", "bar"]).is_nil(), was_down);
     }
@@ -81,4 +85,21 @@ fn a_replica_that_was_cut_off_for_long_drops_its_keys() {
     assert_eq!(run(client, "GET bar").text(), "first");
     run(client, "REPLICAOF NO ONE").assert_ok();
     assert!(run(client, "GET bar").is_nil());
+}
+
+#[test]
+fn a_replaced_primary_that_returns_alone_serves_no_key() {
+    let mut cluster = Cluster::create(vec![cache(); 3]);
+    cluster.add_replica(cache(), 0);
+    write(&cluster.nodes[0], "first");
+    cluster.nodes.iter_mut().for_each(Server::kill9);
+    let primary = &mut cluster.nodes[0];
+    primary.set_option("cluster-node-timeout", "5000");
+    primary.start();
+    let mut client = primary.client();
+    wait_until("the primary to miss the other nodes", LONG, || {
+        let reply = run(&mut client, "GET bar");
+        assert!(reply.expect_error().starts_with("CLUSTERDOWN"));
+        run(&mut client, "CLUSTER NODES").text().contains("fail")
+    });
 }

@@ -7,6 +7,7 @@ use crate::command::request::Request;
 use crate::command::request::compound::ClosedGates;
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Flags, Traits};
+use crate::command::service::replication::follow::is_outdated_replica;
 use crate::command::service::replication::primary::lacks_replicas;
 use crate::command::service::{pool_file, saving};
 use crate::node::Node;
@@ -25,6 +26,8 @@ const STANDBY: CommandError = CommandError::new("READONLY You can't write agains
 
 const NO_COPY: CommandError =
     CommandError::new("LOADING This replica has not yet received the data of its primary");
+const OUTDATED: CommandError =
+    CommandError::new("LOADING This replica has an outdated copy of the cache");
 const DATA_LOST: CommandError = CommandError::new(
     "MISCONF This primary has lost data that a replica still has. Promote that replica. To go on without those data, send this server \
      REPLICAOF NO ONE",
@@ -104,10 +107,15 @@ const GATES: [Gate; 12] = [
                 && !request.has(Flags::STALE)
                 && request.entry.command.name != "dbsize"
         },
-        refusal: |node, config| match node.replication.doubt.get()? {
-            Doubt::NoCopy => (!config.replication.replica_serve_before_sync).then_some(NO_COPY),
-            Doubt::Outdated | Doubt::AwaitsReplicas => Some(NOT_READY),
-            Doubt::Lost => Some(DATA_LOST),
+        refusal: |node, config| {
+            if is_outdated_replica(node) {
+                return Some(OUTDATED);
+            }
+            match node.replication.doubt.get()? {
+                Doubt::NoCopy => (!config.replication.replica_serve_before_sync).then_some(NO_COPY),
+                Doubt::Outdated | Doubt::AwaitsReplicas => Some(NOT_READY),
+                Doubt::Lost => Some(DATA_LOST),
+            }
         },
     },
     // Sentinel takes this answer to PING for a failure, and promotes a replica.

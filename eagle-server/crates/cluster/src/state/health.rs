@@ -77,6 +77,10 @@ impl ClusterState {
         if ok && is_primary && now_ms.saturating_sub(self.health.minority_ms) < rejoin_delay_ms {
             return;
         }
+        // A replica may have replaced this primary while it was down. Any majority of the voters knows that.
+        if ok && !self.me().replicas.is_empty() && self.heard_ms() < started_ms {
+            return;
+        }
         self.health.ok = ok;
         if ok {
             self.health.reason = "";

@@ -30,6 +30,7 @@ impl Rounds {
         crate::command::service::backup::release_if_gone(node);
         failover::go_on(node);
         lost_data::end_late_wait(node);
+        follow::look_at_copy(node);
         follow::drop_keys(node);
         let now_s = steady_s();
         if !node.replication.replicas.follow() {

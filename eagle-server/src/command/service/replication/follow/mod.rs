@@ -5,7 +5,8 @@ mod outdated;
 mod own_keys;
 mod role;
 
-pub(super) use outdated::drop_keys;
+pub(in crate::command) use outdated::is_outdated_replica;
+pub(super) use outdated::{drop_keys, look_at_copy};
 pub use own_keys::expire_own;
 pub use role::{become_primary, begin, follow_cluster, start};
 pub(crate) use role::{become_replica_by_order, begin_again, note_loaded};

@@ -1,5 +1,6 @@
 //! With `preset cache`, a replica takes over however old its copy is. An old copy has values that were deleted or changed meanwhile, so
-//! the new primary deletes all its keys before it serves clients.
+//! the new primary deletes all its keys before it serves clients. In a cluster, clients may reach it just before its promotion, so such a
+//! replica serves no keys either.
 
 use super::role::empty;
 use crate::command::service::replication::ancestry::is_preset_cache;
@@ -8,6 +9,7 @@ use crate::repl::{Doubt, Link};
 use eagle_base::clock::unix_ms;
 use eagle_base::position::Cause;
 use eagle_core::store::{Access, DATABASES_MAX};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Returns true if the copy of this cache is older than a failover explains. The node has followed `link`, and is promoted for `cause`.
 pub(super) fn is_found(node: &Node, link: &Link, cause: Cause) -> bool {
@@ -23,6 +25,26 @@ pub(super) fn is_found(node: &Node, link: &Link, cause: Cause) -> bool {
         && cause != Cause::Lossless
         && (link.is_up() || link.has_old_copy())
         && link.is_older_than(limit_s)
+}
+
+/// Updates the hint for [`is_outdated_replica`]. Call it periodically.
+pub(in crate::command) fn look_at_copy(node: &Node) {
+    let (hint, is_outdated) = (&node.replication.seems_outdated, has_outdated_copy(node));
+    // Requests read the hint.
+    if hint.load(Relaxed) != is_outdated {
+        hint.store(is_outdated, Relaxed);
+    }
+}
+
+/// Whether this node is a replica in a cluster, and would delete its keys if it were elected.
+pub(in crate::command) fn is_outdated_replica(node: &Node) -> bool {
+    node.replication.seems_outdated.load(Relaxed) && has_outdated_copy(node)
+}
+
+fn has_outdated_copy(node: &Node) -> bool {
+    (node.cluster.as_ref()).is_some_and(|cluster| !cluster.gate().is_on())
+        && (node.replication.following.link())
+            .is_some_and(|it| is_found(node, &it, Cause::Failover))
 }
 
 /// Deletes the keys if this node was promoted with an outdated copy. Call it without any slot locked.

@@ -229,6 +229,10 @@ pub fn become_primary(node: &Node, guard: &Guard) {
         return replacement::give_up(node);
     }
     let link = node.replication.following.link();
+    // Reads take no lock, so one of the two gates must refuse them at any instant.
+    if outdated::is_outdated_replica(node) {
+        node.replication.doubt.set(Some(Doubt::Outdated));
+    }
     node.replication.following.stop();
     moves::note_interruption(node);
     append_log::pause_until_base(node);
