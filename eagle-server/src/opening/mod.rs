@@ -290,6 +290,13 @@ fn choose(
     {
         files = None;
     }
+    let tell_of_own_snapshot = || {
+        tracing::info!(
+            "{} is not loaded: the pool has all its data, and any later writes. To go back to that snapshot, start without the pool and \
+             the append-only files",
+            path.display()
+        );
+    };
     if let Some(mut files) = files {
         let reason = match is_new {
             true => None,
@@ -313,14 +320,13 @@ fn choose(
             let snapshot = found.as_ref().map(|(fingerprint, _)| *fingerprint);
             files.replace_pool = !is_new;
             source = Some(Source::Files(files.beside(snapshot)));
+        } else if is_own == Some(true) {
+            tell_of_own_snapshot();
         }
     } else if let Some((fingerprint, _)) = found.as_ref().filter(|_| loads) {
         let fingerprint = *fingerprint;
         if !is_new && is_own == Some(true) {
-            tracing::info!(
-                "{} is not loaded: the pool has all its data, and any later writes",
-                path.display()
-            );
+            tell_of_own_snapshot();
         } else {
             if !is_new {
                 close(keyspace);
