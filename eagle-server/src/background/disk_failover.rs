@@ -1,4 +1,5 @@
-//! Makes a cluster primary whose disk refuses writes fail over to a replica that can write. This happens only if `preset` is set.
+//! Makes a cluster primary whose disk refuses writes fail over to a replica that can write. This happens only with a preset,
+//! or in the automatic mode of lossless failover.
 
 use super::attempts::{Attempts, PAUSE_MAX};
 use crate::command::step_down;
@@ -15,9 +16,9 @@ const FAILURE_MIN: Duration = Duration::from_secs(3);
 
 /// Checks the state of the disk once a second until shutdown, and starts a failover when one is needed.
 pub(super) async fn run(node: Arc<Node>) {
-    if node.cluster.is_none() || node.config.load().preset.preset == Preset::None {
+    let Some(cluster) = &node.cluster else {
         return;
-    }
+    };
     let ticks = Ticks::every(Duration::from_secs(1));
     let (mut failing_since, mut attempts) = (None, Attempts::default());
     loop {
@@ -28,6 +29,7 @@ pub(super) async fn run(node: Arc<Node>) {
         // No failover is needed if the disk works, or if this node is a replica. A damaged pool needs none either, because its repair
         // starts its own failover.
         if step_down::can_write(&node)
+            || node.config.load().preset.preset == Preset::None && !cluster.gate().is_automatic()
             || node.is_damaged()
             || node.replication.following.is_replica()
         {

@@ -1,6 +1,7 @@
 //! The default, `cluster-lossless auto`. `lossless.rs` has the rules that it shares with `yes`.
 
 use crate::lossless::{force_election, sent, served, state};
+use eagledb_tests::disk::Disk;
 use eagledb_tests::preset::Preset;
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::{Cluster, Launch, Server, wait_until};
@@ -220,4 +221,59 @@ fn a_primary_can_be_flushed_and_reset_after_all_other_nodes() {
             client.call(&["CLUSTER", "RESET", way]).assert_ok();
         }
     }
+}
+
+#[test]
+fn a_primary_that_returns_empty_waits_for_a_replica_that_it_had_dropped() {
+    let mut cluster = cluster();
+    cluster.nodes[REPLICA].kill9();
+    let primary = &mut cluster.nodes[PRIMARY];
+    wait_until("the replica to be dropped", LONG, || {
+        info(primary, "cluster_lossless_copies") == "1"
+    });
+    primary.kill9();
+    std::fs::remove_file(primary.dir().join("eagle.pool")).unwrap();
+    std::fs::remove_dir_all(primary.dir().join("appendonlydir")).unwrap();
+    primary.start();
+    wait_until("the short wait to be over", LONG, || {
+        assert!(primary.client().call(&["GET", "bar"]).error().is_some());
+        primary.client().info_number("server", "uptime_in_seconds") > Some(5)
+    });
+    cluster.nodes[REPLICA].start();
+    let value = served(&cluster.nodes[REPLICA], &["GET", "bar"]);
+    assert_eq!(value.text(), "first");
+}
+
+#[test]
+fn a_primary_that_is_cut_off_serves_reads_if_the_operator_allows_them() {
+    let mut cluster = cluster();
+    let request = ["CONFIG", "SET", "cluster-allow-reads-when-down", "yes"];
+    cluster.nodes[PRIMARY].client().call(&request).assert_ok();
+    for node in &cluster.nodes[1..] {
+        node.signal(Signal::STOP);
+    }
+    cluster.nodes[1..].iter_mut().for_each(Server::kill9);
+    wait_state(&cluster.nodes[PRIMARY], "refusing");
+    let mut client = cluster.nodes[PRIMARY].client();
+    assert_eq!(client.call(&["GET", "bar"]).text(), "first");
+    let refusal = client.call(&["SET", "bar", "second"]);
+    assert!(refusal.expect_error().starts_with("CLUSTERDOWN"));
+}
+
+#[test]
+fn a_primary_with_a_full_disk_hands_over() {
+    let Some(disk) = Disk::mount("64m") else {
+        return;
+    };
+    let small = launch().option("dir", &disk.dir().display().to_string());
+    let mut cluster = Cluster::create(vec![small, launch(), launch()]);
+    cluster.add_replica(launch(), PRIMARY);
+    wait_synchronous(&cluster, PRIMARY, REPLICA);
+    disk.fill();
+    let value = "x".repeat(20_000);
+    wait_until("the replica to take over", LONG, || {
+        let _ = (cluster.nodes[PRIMARY].client()).try_call(&["SET", "bar", &value]);
+        cluster.nodes[REPLICA].client().info("role") == "master"
+    });
+    served(&cluster.nodes[REPLICA], &["SET", "bar", "second"]).assert_ok();
 }

@@ -253,7 +253,8 @@ fn status(node: &Server, options: &str) -> (bool, String) {
 
 #[test]
 fn health_names_a_lack_of_votes_and_a_primary_that_could_not_return() {
-    let nodes = form(1, 2, |_| "cluster-replicas-vote no".to_owned());
+    let lines = "cluster-replicas-vote no\ncluster-lossless no";
+    let nodes = form(1, 2, |_| lines.to_owned());
     wait_named(&nodes, "with 0 of the 1 votes");
     let primary = &nodes[with_role(&nodes, "master")[0]];
     connect(primary)

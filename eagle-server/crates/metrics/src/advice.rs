@@ -79,7 +79,7 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
             "Start its replica again, or add one with `eagledb cluster add --shards 0`."
         }
         Reason::FailoverBlocked => {
-            "Until this is repaired, only CLUSTER FAILOVER TAKEOVER replaces the primary after a failure."
+            "Until this is repaired, replacing a failed primary may lose writes, and may need CLUSTER FAILOVER FORCE or TAKEOVER."
         }
         Reason::FailoverHarmful => {
             "Give all nodes of the shard the same settings and users, also in their files."

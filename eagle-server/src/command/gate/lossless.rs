@@ -30,6 +30,15 @@ pub(super) fn admit(
         false => gate.admit_uncovered(),
     };
     match admission {
+        // A default must not take away the reads that an operator has asked for, although they may be outdated.
+        Admission::Refuse(_)
+            if request.has(Flags::READONLY)
+                && batch.config.cluster.cluster_allow_reads_when_down
+                && gate.is_automatic()
+                && !gate.may_lack_writes() =>
+        {
+            return Ok(());
+        }
         Admission::Refuse(reason) => {
             sentinel::send_away(node, &session.info);
             return Err(Stop::Refuse(CommandError::owned(format!(

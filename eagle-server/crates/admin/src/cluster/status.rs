@@ -247,8 +247,8 @@ fn lossless(overview: &Overview) -> Vec<String> {
     // was down does not know that the primary has stopped waiting for it.
     if (overview.nodes.iter()).any(|node| node.answer.is_err() && !node.line.slots.is_empty()) {
         lines.push(
-            "Lossless failover replaces a silent primary only by a replica that was synchronous until then. If none is elected, \
-             bring the primary back. CLUSTER FAILOVER TAKEOVER at a replica can lose acknowledged writes."
+            "Only a replica that was synchronous replaces a silent primary without a loss. If none is elected, bring the primary back. \
+             CLUSTER FAILOVER FORCE, or else TAKEOVER, at another replica can lose acknowledged writes."
                 .to_owned(),
         );
     }

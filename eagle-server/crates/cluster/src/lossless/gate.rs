@@ -230,6 +230,11 @@ impl Gate {
         }
     }
 
+    /// Whether this node is a primary, and has lossless failover by `cluster-lossless auto`.
+    pub fn is_automatic(&self) -> bool {
+        self.inner.lock().verdict.is_automatic
+    }
+
     /// The term that this node holds.
     pub fn term(&self) -> Option<Term> {
         self.inner.lock().verdict.term

@@ -531,6 +531,9 @@ impl ClusterState {
             Phase::Holding(holder) if holder.is_settled() && !holder.wants_to_drop() => {
                 match self.lossless.progress.is_ending {
                     true => "this primary is shutting down".to_owned(),
+                    false if self.is_automatic() || self.lossless.settings.replicas_min == 0 => {
+                        "this primary waits for its replicas".to_owned()
+                    }
                     false => "fewer replicas than min-replicas-to-write keep up".to_owned(),
                 }
             }

@@ -346,7 +346,12 @@ impl ClusterState {
 
     pub(super) fn is_given_up(&self, key: NodeKey) -> bool {
         let (comparison, node) = (&self.lossless.comparison, self.node(key));
-        let has_missed_writes = comparison.failed.contains(&node.id) || self.is_outsider(&node.id);
+        let has_failed = comparison.failed.contains(&node.id);
+        let has_missed_writes = match self.is_lossless() && self.is_automatic() {
+            // A second's delay makes a replica an outsider. And any copy is better than that of a primary without keys.
+            true => has_failed && (comparison.own.as_ref()).is_some_and(|own| own.keys > 0),
+            false => has_failed || self.is_outsider(&node.id),
+        };
         let wait_ms = match has_missed_writes && !comparison.answers.contains_key(&node.id) {
             true => SHORT_WAIT_MS,
             false => SILENT_TIMEOUTS * self.config.node_timeout_ms,

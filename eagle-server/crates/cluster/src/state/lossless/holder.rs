@@ -483,6 +483,7 @@ impl ClusterState {
             holds_uncovered: self.held_term().is_none()
                 && self.lossless.comparison.lost_at.is_none()
                 && self.blocking_voter().is_none(),
+            is_automatic: self.is_automatic(),
             gives_up: is_unfit || stalled_ms >= PATIENCE_MS + self.config.node_timeout_ms,
             unsettled,
         };
