@@ -77,8 +77,10 @@ impl ClusterState {
         if ok && is_primary && now_ms.saturating_sub(self.health.minority_ms) < rejoin_delay_ms {
             return;
         }
-        // A replica may have replaced this primary while it was down. Any majority of the voters knows that.
-        if ok && !self.me().replicas.is_empty() && self.heard_ms() < started_ms {
+        // A replica may have replaced this primary while it was down. Any majority of the voters knows that. With lossless failover, the
+        // primary waits for its term instead, and tells clients why.
+        let may_be_replaced = !self.me().replicas.is_empty() && !self.is_lossless();
+        if ok && may_be_replaced && self.heard_ms() < started_ms {
             return;
         }
         self.health.ok = ok;
