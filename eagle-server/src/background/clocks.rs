@@ -83,8 +83,7 @@ impl Schedule {
 
 /// Returns the path of the file that stores the access times, or `None` if the pool is not a file.
 pub(super) fn file(node: &Node) -> Option<PathBuf> {
-    let home = node.storage.shm_pool.get().map(|shm| shm.home());
-    let pool = home.or(node.storage.opened.0.path.as_deref())?;
+    let pool = node.storage.pool_home()?;
     std::path::absolute(pool.with_added_extension("clocks")).ok()
 }
 

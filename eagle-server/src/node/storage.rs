@@ -13,6 +13,7 @@ use eagle_base::config::Config;
 use eagle_core::store::{Lack, OpenReport, Turn};
 use eagle_persist::shm_pool::ShmPool;
 use parking_lot::Mutex;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -58,6 +59,12 @@ impl Storage {
             script_times: Default::default(),
             turns: Default::default(),
         }
+    }
+
+    /// The path of the pool's file on the disk, which the files that go with the pool are named after.
+    pub(crate) fn pool_home(&self) -> Option<&Path> {
+        let home = self.shm_pool.get().map(|shm| shm.home());
+        home.or(self.opened.0.path.as_deref())
     }
 }
 

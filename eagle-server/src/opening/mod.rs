@@ -8,9 +8,9 @@
 //! ```
 //!
 //! The pool holds every acknowledged write, so it is preferred to files that it has written or was loaded from. Any other file, even an
-//! earlier snapshot of the same pool, must come from an operator who wants it loaded. A new pool is then filled from that file. The old
-//! pool is renamed, never deleted, and [is put back](eagle_persist::old_pool) if loading fails. The pool's own append-only files never
-//! replace it if they [end in the middle of a request](eagle_persist::aof::lost_end).
+//! earlier snapshot of the same pool or [a copy of the last one](eagle_persist::snapshot_stamp), must come from an operator who wants it
+//! loaded. A new pool is then filled from that file. The old pool is renamed, never deleted, and [is put back](eagle_persist::old_pool) if
+//! loading fails. The pool's own append-only files never replace it if they [end in the middle of a request](eagle_persist::aof::lost_end).
 
 mod append_only;
 mod damaged;
@@ -106,11 +106,12 @@ pub fn open(config: &Live, repair: Option<Origin>) -> Result<Opened, String> {
     }
     let settle = || home.as_deref().map_or(Ok(()), old_pool::settle);
     settle()?;
+    let is_copied = repair.is_none() && unused_snapshot::is_copied_back(settings)?;
     let kept_version = version::to_keep(settings, config.dialect().rdb_version);
     let previous = (home.as_deref()).and_then(|home| Previous::look(settings, home));
     let attempt = || {
         let summary = previous.as_ref().map(|it| &it.summary);
-        let opened = open_at(settings, home.clone(), summary, repair.clone());
+        let opened = open_at(settings, home.clone(), summary, repair.clone(), is_copied);
         let opened = opened.or_else(|error| settle().and(Err(error)))?;
         Ok(Opened {
             kept_version,
@@ -137,6 +138,7 @@ fn open_at(
     home: Option<PathBuf>,
     previous: Option<&Summary>,
     repair: Option<Origin>,
+    is_copied: bool,
 ) -> Result<Opened, String> {
     let has_checksums = settings.pool.pool_checksums;
     let started = Instant::now();
@@ -153,7 +155,7 @@ fn open_at(
         FailureNote::apply(&pool)
             .map_err(|error| format!("Can't open the pool '{}': {error}", pool.display()))?;
     }
-    let mut opened = choose(settings, home.as_deref(), shm, previous, repair)?;
+    let mut opened = choose(settings, home.as_deref(), shm, previous, repair, is_copied)?;
     opened.report.path = name.or(opened.report.path);
     if let Some(home) = &home {
         opened = shm::settle(settings, home, place::wants_shm(settings), opened)?;
@@ -179,13 +181,15 @@ fn open_at(
 }
 
 /// Opens the pool file `home`, or the pool in shared memory if `shm` is given. Then decides whether to use the pool's data or to load the
-/// snapshot or append-only files. `previous` describes the pool that the start has found.
+/// snapshot or append-only files. `previous` describes the pool that the start has found. `is_copied` is true if a copy has replaced
+/// that pool's last snapshot.
 fn choose(
     settings: &Config,
     home: Option<&Path>,
     shm: Option<Arc<ShmPool>>,
     previous: Option<&Summary>,
     mut repair: Option<Origin>,
+    is_copied: bool,
 ) -> Result<Opened, String> {
     let pool = (shm.as_ref().map(|shm| shm.file())).or(home.map(Path::to_owned));
     let used_at = pool.as_ref().and_then(|pool| pool.metadata().ok());
@@ -261,6 +265,7 @@ fn choose(
         files = None;
     }
     let is_own = found.as_ref().map(|(fingerprint, marks)| match is_new {
+        _ if is_copied => false,
         true => {
             unused_snapshot::is_own(&path, marks, previous)
                 || files.as_ref().is_some_and(|it| it.include(fingerprint))

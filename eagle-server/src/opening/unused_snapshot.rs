@@ -1,10 +1,11 @@
-//! Preserves a snapshot file that an operator has put in place while the server has append-only files with data. Such a snapshot is not
-//! loaded, and the server's next snapshot needs its name.
+//! Recognises a snapshot file that an operator has put in place, and preserves it if the server loads its append-only files instead. The
+//! server's next snapshot needs that name.
 
-use crate::command::leftovers;
+use crate::command::{leftovers, saving};
 use eagle_base::config::Config;
 use eagle_core::pmem::Summary;
 use eagle_persist::load::Marks;
+use eagle_persist::snapshot_stamp::{self, Fate};
 use eagle_persist::{disposal, lineage};
 use std::fs::File;
 use std::path::Path;
@@ -17,6 +18,24 @@ pub(super) fn is_own(path: &Path, marks: &Marks, previous: Option<&Summary>) -> 
         Some(pool) if lineage::is_place(pool.left[0], path) => false,
         _ => File::open(path)
             .is_ok_and(|file| lineage::is_written_here(&file, path).unwrap_or(false)),
+    }
+}
+
+/// Whether an operator has replaced the pool's last snapshot by a copy of it. Fails if that is unclear, and decides what is loaded.
+pub(super) fn is_copied_back(settings: &Config) -> Result<bool, String> {
+    let (Some(pool), path) = (super::place::pool_file(settings), saving::file(settings)) else {
+        return Ok(false);
+    };
+    let prefers_log = settings.persistence.appendonly && !settings.is_appendonly_implied;
+    match snapshot_stamp::fate(&pool, &path) {
+        Fate::Copied => Ok(true),
+        Fate::Unclear if !prefers_log => Err(format!(
+            "{} has the bytes of the server's last snapshot, but was overwritten or touched since. To go back to that snapshot, copy it \
+             there again, and start the server before anything reads it. To keep the later writes, delete {}",
+            path.display(),
+            snapshot_stamp::path(&pool).display()
+        )),
+        Fate::Unchanged | Fate::Unclear => Ok(false),
     }
 }
 

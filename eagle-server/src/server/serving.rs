@@ -70,6 +70,9 @@ pub(super) async fn serve_until_shutdown(
     command::lost_data::before_loading(node, start_data);
     let mut loading = pin!(async {
         let outcome = make_ready(node, source, superseded).await;
+        if outcome.is_ok() {
+            own_files::stamp_snapshot(node);
+        }
         command::lost_data::after_loading(node, start_data);
         command::follow::note_loaded(node);
         command::sharing::hold_clients(node);
@@ -156,6 +159,7 @@ pub(super) async fn serve_until_shutdown(
     let is_held =
         node.process.is_serving.load(Ordering::Acquire) && own_files::have_all_writes(node);
     node.files.append_log.close();
+    own_files::drop_needless_stamp(node);
     let digest = is_held.then(|| own_files::digest(node)).flatten();
     node.keyspace.seals().set_closing_note(digest.unwrap_or(0));
     memory.join();

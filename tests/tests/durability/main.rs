@@ -22,6 +22,7 @@ mod compressed_collections;
 mod compressed_queues;
 mod compression;
 mod copied_pools;
+mod copied_snapshots;
 mod damaged_append_only;
 mod damaged_pools;
 mod damages;

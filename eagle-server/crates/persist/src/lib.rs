@@ -21,6 +21,7 @@ pub mod saving;
 pub mod shm_pool;
 mod sink;
 pub mod snapshot;
+pub mod snapshot_stamp;
 pub mod spool;
 mod staged;
 pub mod trailer;

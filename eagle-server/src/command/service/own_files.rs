@@ -18,6 +18,7 @@ use eagle_persist::aof::content::Checksum;
 use eagle_persist::aof::written::noted_content;
 use eagle_persist::aof::{AofPlace, Manifest, Mode};
 use eagle_persist::load::fingerprint;
+use eagle_persist::snapshot_stamp;
 use eagle_persist::trailer::{self, Trailer};
 use std::fmt;
 use std::fs::File;
@@ -98,6 +99,23 @@ pub(crate) fn note_snapshot(node: &Node, config: &Config, loads: u64) {
     node.files.set_snapshot(saved);
 }
 
+/// [Stamps](snapshot_stamp) the snapshot file, which the node has just written, loaded or found to be its own.
+pub(crate) fn stamp_snapshot(node: &Node) {
+    if let Some(pool) = node.storage.pool_home() {
+        // Without a stamp, as on a full disk, the next start prefers the pool.
+        let _ = snapshot_stamp::note(pool, &saving::file(&node.config.load()));
+    }
+}
+
+/// Removes the stamp at a shutdown, if the snapshot has all writes. The next start then need not choose between it and the pool.
+pub(crate) fn drop_needless_stamp(node: &Node) {
+    if let Some(pool) = node.storage.pool_home()
+        && has_snapshot_all_writes(node)
+    {
+        snapshot_stamp::forget(pool);
+    }
+}
+
 /// Records the path that the snapshot file has at startup. If CONFIG SET later changes that path, a restart would look for the pool and the
 /// files in another place.
 pub(crate) fn note_place(node: &Node) {
@@ -124,7 +142,11 @@ pub(crate) fn have_all_writes(node: &Node) -> bool {
         let is_written = log.figures().mode == Mode::On && !log.lacks_writes();
         return is_written && log.place() == Some(AofPlace::of(&config)) && log.flush();
     }
-    let saved = node.files.snapshot();
+    has_snapshot_all_writes(node)
+}
+
+fn has_snapshot_all_writes(node: &Node) -> bool {
+    let (config, saved) = (node.config.snapshot(), node.files.snapshot());
     let present = || Some((snapshot_digest(&config)?, node.files.loading.count()));
     node.changes() == 0 && saved.is_some() && saved == present()
 }

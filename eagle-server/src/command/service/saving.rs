@@ -108,6 +108,7 @@ pub(super) fn write(node: &Node, guard: SaveGuard<'_>, at_cut: impl FnOnce()) ->
         Ok(()) => {
             failures.store(0, Relaxed);
             own_files::note_snapshot(node, &config, loads);
+            own_files::stamp_snapshot(node);
             node.forgive_changes(changes);
             guard.succeed(steady_s());
             tracing::info!(

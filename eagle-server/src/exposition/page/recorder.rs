@@ -138,8 +138,7 @@ impl<'a> Keeper<'a> {
             written_at: Instant::now(),
             has_failed: false,
         };
-        let home = node.storage.shm_pool.get().map(|shm| shm.home());
-        let path = home.or(node.storage.opened.0.path.as_deref());
+        let path = node.storage.pool_home();
         let path: Option<PathBuf> = path.map(|pool| pool.with_added_extension("timeline"));
         match path.as_deref().map(TimelineFile::open) {
             None => {}
