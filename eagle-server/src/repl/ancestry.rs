@@ -36,7 +36,7 @@ pub(crate) struct Ancestry {
     /// True if the data had to be saved to a separate file before a full synchronisation, and saving has failed. Until it succeeds, nothing
     /// may replace the data.
     pub must_keep: bool,
-    /// True if this primary serves no clients, because it has lost data that a replica still has.
+    /// True if this primary serves no clients, because it has lost data that a replica still has. Replicas are told so.
     pub is_held: bool,
 }
 
@@ -64,6 +64,7 @@ impl Ancestry {
             family: hex(words.next())?,
             position: Position::parse(words.nth(1)?)?,
             primary: hex(words.next())?,
+            is_held: words.next() == Some(HELD),
             ..Ancestry::default()
         })
     }
@@ -71,7 +72,11 @@ impl Ancestry {
     /// A primary's reply. The second field is unused, but replicas find the later fields by their places.
     pub fn reply(&self) -> String {
         let (family, position, primary) = (self.family, &self.position, self.primary);
-        format!("OK {family:x} 0 {position} {primary:x}")
+        let reply = format!("OK {family:x} 0 {position} {primary:x}");
+        match self.is_held {
+            true => format!("{reply} {HELD}"),
+            false => reply,
+        }
     }
 }
 

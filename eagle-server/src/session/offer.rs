@@ -18,6 +18,8 @@ pub struct ReplicaOffer {
     pub takes_new_ids: bool,
     /// Capability `eagledb`: it accepts all data that this server can write.
     pub is_eagledb: bool,
+    /// When it asked for this node's ancestry, this node was a replica that had caught up with its own primary.
+    pub has_met_current_copy: bool,
     /// Capability `rdb-channel-repl`, which came with Redis 8.0.
     pub is_redis_8: bool,
     /// The major version that it has announced, as Valkey does.

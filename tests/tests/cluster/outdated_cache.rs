@@ -6,6 +6,7 @@ use crate::lost_data::write;
 use crate::move_pair::run;
 use eagledb_tests::replicas::{LONG, wait_online};
 use eagledb_tests::{Cluster, Launch, Reply, Server, wait_until};
+use rustix::process::Signal;
 
 fn cache() -> Launch {
     launch().option("preset", "cache")
@@ -102,4 +103,66 @@ fn a_replaced_primary_that_returns_alone_serves_no_key() {
         assert!(reply.expect_error().starts_with("CLUSTERDOWN"));
         run(&mut client, "CLUSTER NODES").text().contains("fail")
     });
+}
+
+/// Three primaries and a replica of the first, which has the key `bar`. No node is ever marked as failed.
+fn cluster_with_replica() -> Cluster {
+    let mut cluster = Cluster::create(vec![cache(); 3]);
+    cluster.add_replica(cache(), 0);
+    wait_online(&cluster.nodes[0]);
+    write(&cluster.nodes[0], "first");
+    cluster
+}
+
+fn wait_outdated(replica: &Server) {
+    let mut client = replica.client();
+    run(&mut client, "READONLY").assert_ok();
+    wait_until("the replica to doubt its copy", LONG, || {
+        (run(&mut client, "GET bar").error()).is_some_and(|it| it.starts_with("LOADING"))
+    });
+}
+
+#[test]
+fn a_replica_that_knows_of_missed_writes_drops_its_keys() {
+    let mut cluster = cluster_with_replica();
+    let mut client = cluster.nodes[0].client();
+    for line in [
+        "ACL SETUSER default -psync -sync",
+        "CLIENT KILL TYPE replica",
+        "DEL bar",
+    ] {
+        run(&mut client, line).assert_no_error();
+    }
+    wait_outdated(&cluster.nodes[3]);
+    cluster.nodes[0].kill9();
+    serve(&cluster.nodes[3], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    assert!(served(&cluster.nodes[3], &["GET", "bar"]).is_nil());
+}
+
+#[test]
+fn a_replica_that_was_cut_off_from_all_nodes_drops_its_keys_unless_it_has_heard_its_primary_since()
+{
+    for is_primary_back in [true, false] {
+        let mut cluster = cluster_with_replica();
+        let signal = |nodes: &[Server], signal| nodes[..3].iter().for_each(|it| it.signal(signal));
+        signal(&cluster.nodes, Signal::STOP);
+        wait_outdated(&cluster.nodes[3]);
+        if is_primary_back {
+            signal(&cluster.nodes, Signal::CONT);
+            let mut client = cluster.nodes[3].client();
+            run(&mut client, "READONLY").assert_ok();
+            // The replica also serves for a second after any news from its primary, so it must serve through a silence too.
+            wait_until("the replica to trust its copy", LONG, || {
+                let silent_s = client.info_number("replication", "master_last_io_seconds_ago");
+                silent_s > Some(1) && run(&mut client, "GET bar").error().is_none()
+            });
+        }
+        cluster.nodes[0].kill9();
+        cluster.nodes[1..3]
+            .iter()
+            .for_each(|it| it.signal(Signal::CONT));
+        serve(&cluster.nodes[3], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
+        let value = served(&cluster.nodes[3], &["GET", "bar"]);
+        assert_eq!(value.is_nil(), !is_primary_back);
+    }
 }

@@ -6,8 +6,9 @@ use crate::lost_data::{cut_power, write};
 use eagledb_tests::clock::Clock;
 use eagledb_tests::preset::Preset;
 use eagledb_tests::replicas::{LONG, follow, wait_linked};
-use eagledb_tests::{Launch, Server, wait_until};
+use eagledb_tests::{Client, Cluster, Kind, Launch, Server, wait_for, wait_until};
 use std::fs;
+use std::time::{Duration, Instant};
 
 /// Kills the server, and deletes all its files.
 fn lose_disk(server: &mut Server) {
@@ -193,4 +194,95 @@ fn a_replica_may_be_set_to_accept_the_loss() {
     write(&primary, "second");
     wait_linked(&replica);
     assert!(has_kept(&replica, "first"));
+}
+
+/// The lower bound is the time that a replica has for its report.
+#[test]
+fn a_server_without_files_lets_a_replica_connect_before_it_says_that_a_key_is_missing() {
+    let mut server = without_options().start();
+    lose_disk(&mut server);
+    let mut closed_at = Instant::now();
+    server.spawn();
+    let mut client = wait_for("the port to open", LONG, || {
+        let now = Instant::now();
+        let connected = Client::connect(server.port());
+        connected.inspect_err(|_| closed_at = now).ok()
+    });
+    assert!(client.call(&["GET", "bar"]).is_nil());
+    assert!(closed_at.elapsed() >= Duration::from_millis(99));
+}
+
+fn replica_of(primary: &Server) -> Server {
+    let address = format!("replicaof 127.0.0.1 {}\n", primary.port());
+    let replica = launch().config_file(&address).start();
+    wait_linked(&replica);
+    replica
+}
+
+/// Empties a primary and one replica while `other` is away, and lets that replica copy the empty primary.
+fn lose_two_disks(primary: &mut Server, replica: &mut Server, other: &mut Server) {
+    other.kill9();
+    lose_disk(replica);
+    lose_disk(primary);
+    primary.start();
+    serve(primary, &["SET", "new", "meanwhile"]);
+    replica.start();
+    wait_until("the empty copy", LONG, || {
+        !served(replica, &["GET", "new"]).is_nil()
+    });
+    other.start();
+}
+
+#[test]
+fn a_replica_that_has_copied_the_loss_stops_too() {
+    for is_chain in [false, true] {
+        let [mut primary, mut replica] = pair(launch(), launch());
+        let mut other = replica_of(if is_chain { &replica } else { &primary });
+        lose_two_disks(&mut primary, &mut replica, &mut other);
+        wait_held(&primary);
+        wait_until("the replica to stop", LONG, || {
+            replica.client().call(&["GET", "bar"]).error().is_some()
+        });
+        assert_eq!(replica.client().info("slave_priority"), "0");
+        assert_eq!(other.client().call(&["GET", "bar"]).text(), "first");
+
+        release(&primary);
+        wait_until("both replicas to follow", LONG, || {
+            [&replica, &other].map(|it| served(it, &["GET", "bar"]).is_nil()) == [true; 2]
+        });
+        assert!(has_kept(&other, "first"));
+    }
+}
+
+#[test]
+fn an_emptied_link_of_a_chain_does_not_stop_an_intact_primary() {
+    let [primary, mut middle] = pair(launch(), launch());
+    let last = replica_of(&middle);
+    lose_disk(&mut middle);
+    serve(
+        &primary,
+        &["CONFIG", "SET", "repl-diskless-sync-delay", "2"],
+    );
+    middle.start();
+    serve(&primary, &["SET", "bar", "second"]);
+    wait_until("the write to pass through the chain", LONG, || {
+        served(&last, &["GET", "bar"]).text() == "second"
+    });
+    assert_eq!(primary.client().call(&["PING"]).text(), "PONG");
+    assert!(kept(&last).is_empty());
+}
+
+#[test]
+fn in_a_cluster_a_replica_keeps_its_copy_from_a_redis_that_has_returned_empty() {
+    let mut cluster = Cluster::of(&[Kind::Redis; 3]);
+    let replica = cluster.add_replica(launch(), 0);
+    wait_linked(&cluster.nodes[replica]);
+    write(&cluster.nodes[0], "first");
+    lose_disk(&mut cluster.nodes[0]);
+    cluster.nodes[0].start();
+    let replica = &cluster.nodes[replica];
+    wait_until("the replica to follow", LONG, || {
+        served(replica, &["DBSIZE"]).int() == 0
+    });
+    assert!(has_kept(replica, "first"));
 }

@@ -400,7 +400,7 @@ fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
                 return Ok(Flow::Done);
             }
             LOST_DATA if cx.may_block => {
-                let is_held = lost_data::hear(cx.node, value != b"all");
+                let is_held = lost_data::hear(cx.node, value != b"all", offer.has_met_current_copy);
                 cx.out.simple(if is_held { HELD } else { "OK" });
                 return Ok(Flow::Done);
             }
@@ -430,6 +430,7 @@ fn replconf(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         }
     }
     if words.ends_with(&[b"capa", CAPABILITY]) {
+        cx.session.offer.has_met_current_copy = ancestry::is_caught_up(cx.node);
         cx.out.simple(ancestry::announcement(cx.node));
         return Ok(Flow::Done);
     }

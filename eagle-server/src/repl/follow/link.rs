@@ -45,6 +45,17 @@ const UNKNOWN_S: u64 = 1;
 /// After a silence, the data that arrive for so many seconds may be old ones that have waited in the socket.
 const CATCH_UP_S: u64 = 2;
 
+/// The state of a report by one of this replica's own replicas, that it has data which this node's primary has lost.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum LossReport {
+    #[default]
+    None,
+    /// Each connection passes it on, until the primary declines it.
+    Due { share_history: bool },
+    /// The primary goes on without those data. This holds until the next connection.
+    Declined,
+}
+
 /// The link to one primary, over all its connections.
 pub struct Link {
     pub primary: PrimaryAddress,
@@ -66,6 +77,9 @@ pub struct Link {
     pub(crate) leaves_cluster: AtomicBool,
     /// REPLICAOF has named this primary in place of another one or of none, and the stream has not begun yet.
     pub(crate) is_newly_chosen: AtomicBool,
+    pub(crate) loss_report: Mutex<LossReport>,
+    /// The offset that the primary has last told outside its stream, or `u64::MAX` if this node has been cut off since.
+    primary_offset: AtomicU64,
     /// When data last arrived, in Unix seconds.
     heard_at_s: AtomicU64,
     /// The last silence of more than [`CATCH_UP_S`] seconds: its beginning and its end, in Unix seconds.
@@ -100,6 +114,8 @@ impl Link {
             keeps_copy,
             leaves_cluster: AtomicBool::new(false),
             is_newly_chosen: AtomicBool::new(false),
+            loss_report: Mutex::default(),
+            primary_offset: AtomicU64::new(0),
             heard_at_s: AtomicU64::new(0),
             last_silence: Mutex::default(),
             timeout: Mutex::default(),
@@ -177,6 +193,15 @@ impl Link {
             until_s => until_s,
         };
         steady_s().saturating_sub(until_s) > limit_s
+    }
+
+    pub(crate) fn note_primary_offset(&self, offset: u64) {
+        self.primary_offset.store(offset, Relaxed);
+    }
+
+    /// Whether the primary has, or may have, writes beyond `offset` that it has told of outside its stream.
+    pub(crate) fn is_primary_beyond(&self, offset: u64) -> bool {
+        self.primary_offset.load(Relaxed) > offset
     }
 
     fn copied_until_s(&self) -> u64 {

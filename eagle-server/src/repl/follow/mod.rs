@@ -19,6 +19,7 @@ pub(crate) use handshake::{
     Description, ask_ancestry, describe, introduce, is_password_derived, node_id, redis_version,
     tell_node_id, tell_of_loss,
 };
+pub(crate) use link::LossReport;
 pub use link::{Following, Link, LinkPhase, OwnKey, Recast};
 pub use payload::{Length, Payload};
 pub use socket::Dialing;

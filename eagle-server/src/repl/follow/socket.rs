@@ -6,7 +6,7 @@
 use super::arrivals::Arrivals;
 use bytes::BytesMut;
 use eagle_base::config::special::PrimaryAddress;
-use eagle_cluster::outbound::{ConnectError, Dial};
+use eagle_cluster::outbound::Dial;
 use eagle_tls::{BlockingStream, Connector, explained};
 use rustls::ClientConnection;
 use std::io::{self, ErrorKind, Read, Write};
@@ -20,6 +20,8 @@ pub struct Dialing {
     pub source: Option<IpAddr>,
     /// The time limit for connecting, and then for each silence.
     pub timeout: Duration,
+    /// How long to keep trying while nothing listens at the primary's port.
+    pub patience: Duration,
     /// Set with `tls-replication`.
     pub connector: Option<Connector>,
 }
@@ -48,11 +50,9 @@ impl Socket {
             source: dialing.source,
             timeout: dialing.timeout,
         };
-        let stream = dial.open_blocking().map_err(|error| match error {
-            ConnectError::Tls(error) => of_tls(error),
-            other => other.into(),
-        });
-        Ok(match stream? {
+        let tcp = dial.socket_within(dialing.patience)?;
+        let stream = BlockingStream::connect(tcp, dial.connector, dial.host);
+        Ok(match stream.map_err(of_tls)? {
             BlockingStream::Plain(tcp) => Socket { tcp, tls: None },
             BlockingStream::Tls(stream) => Socket {
                 tcp: stream.sock,

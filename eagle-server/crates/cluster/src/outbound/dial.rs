@@ -12,7 +12,7 @@ use std::fmt;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// `bind-source-addr`. It belongs to the process, so that no caller can forget it.
 static SOURCE: Mutex<Option<IpAddr>> = Mutex::new(None);
@@ -109,6 +109,11 @@ impl<'a> Dial<'a> {
 
     /// The first half of [`Dial::open_blocking`], for a caller that watches the TLS handshake.
     pub fn socket(&self) -> io::Result<TcpStream> {
+        self.socket_within(Duration::ZERO)
+    }
+
+    /// The same, but tries again every 20 ms while nothing listens at the port, for as long as `patience`. The name is resolved once.
+    pub fn socket_within(&self, patience: Duration) -> io::Result<TcpStream> {
         let timeout = self.timeout.try_into().ok();
         let connect = |address| {
             let socket = self.begin(address)?;
@@ -119,11 +124,19 @@ impl<'a> Dial<'a> {
             socket.set_nonblocking(false)?;
             socket.take_error()?.map_or(Ok(socket), Err)
         };
-        let mut outcome = Err(ErrorKind::AddrNotAvailable.into());
-        for address in (self.host, self.port).to_socket_addrs()? {
-            outcome = outcome.or_else(|_| connect(address));
+        let addresses = Vec::from_iter((self.host, self.port).to_socket_addrs()?);
+        let began = Instant::now();
+        loop {
+            let mut outcome: io::Result<_> = Err(ErrorKind::AddrNotAvailable.into());
+            for &address in &addresses {
+                outcome = outcome.or_else(|_| connect(address));
+            }
+            let is_closed = |error: &io::Error| error.kind() == ErrorKind::ConnectionRefused;
+            if !outcome.as_ref().is_err_and(is_closed) || began.elapsed() >= patience {
+                return outcome;
+            }
+            std::thread::sleep(Duration::from_millis(20));
         }
-        outcome
     }
 
     /// Starts to connect. As in Redis, the system chooses the source address if the configured one cannot be used.

@@ -282,6 +282,20 @@ impl ClusterState {
         silent.map(|(_, node)| node.id).collect()
     }
 
+    /// The replication offset that this node's primary has told within the last second. It is `u64::MAX` if the network has cut this node
+    /// off, so that the primary may be anywhere.
+    pub fn recent_primary_offset(&self) -> Option<u64> {
+        let primary = self.node(self.me().primary?);
+        let [second_ago_ms, earlier_ms] = [1000, 3000].map(|ms| self.now_ms.saturating_sub(ms));
+        if primary.data_received_ms > second_ago_ms {
+            return Some(primary.offset);
+        }
+        let is_silent = (self.nodes.values()).all(|node| node.data_received_ms <= earlier_ms);
+        let is_cut_off =
+            is_silent && (self.unanswered_since(second_ago_ms).iter()).any(|id| *id != primary.id);
+        is_cut_off.then_some(u64::MAX)
+    }
+
     /// `CLUSTER INFO`.
     pub fn info_text(&self) -> String {
         let count = |test: fn(&Node) -> bool| -> usize {

@@ -330,7 +330,7 @@ pub(super) fn has_followed(node: &Node, link: &Link) -> bool {
 
 /// Returns the position by which this node's data is compared with that of another node. It is `Position::UNKNOWN` if the pool cannot be
 /// opened.
-pub(super) fn position(node: &Node) -> Position {
+pub(in crate::command) fn position(node: &Node) -> Position {
     let report = report(node).unwrap_or(Report::UNREADABLE);
     let cluster = node.cluster.as_ref();
     let lost_at = cluster.and_then(|cluster| cluster.look(ClusterState::lost_at));
@@ -369,11 +369,22 @@ pub(super) fn must_keep(node: &Node, link: &Link, position: &Position, primary: 
 
 /// Returns true if this node is outside a cluster, and must not lose data by replication. A cluster compares its copies by itself.
 pub(in crate::command) fn guards_data(node: &Node) -> bool {
+    node.cluster.is_none() && values_data(node)
+}
+
+/// Returns true unless this node is a cache, or is set to accept a loss of data.
+pub(in crate::command) fn values_data(node: &Node) -> bool {
     let config = node.config.load();
-    node.cluster.is_none()
-        && !config.replication.replica_accept_data_loss
+    !config.replication.replica_accept_data_loss
         && !is_pure_cache(&config)
         && !is_preset_cache(&config)
+}
+
+/// Returns true if this node is a replica whose link is up, and has all writes that its primary had when the link came up.
+pub(in crate::command) fn is_caught_up(node: &Node) -> bool {
+    let is_up = (node.replication.following.link()).is_some_and(|link| link.is_up());
+    let offset = node.keyspace.ring_head();
+    is_up && (node.replication.ancestry().caught_up_at).is_none_or(|at| at <= offset)
 }
 
 /// Decides whether this node's data must be saved before a full synchronisation from a primary that has no ancestry, such as Redis. They

@@ -7,21 +7,27 @@
 //! ```
 //!
 //! The primary decides, because only it knows what it has loaded. If it goes on, the replica saves a [kept copy](super::kept_copy), and
-//! follows it.
+//! follows it. In a chain of replicas, a replica that has copied the loss passes the report on.
 
 use super::ancestry::{self, guards_data};
 use super::follow::lacks_data;
 use crate::node::Node;
 use crate::node::start::StartData;
 use crate::repl::ancestry::Ancestry;
+use crate::repl::follow::LossReport;
 use crate::repl::{Doubt, Link};
 use eagle_base::clock::{steady_ms, unix_ms};
 use eagle_base::position::Cause;
 use eagle_core::store::Access;
+use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// The longest time that clients wait for a replica to connect, if the primary knows of its loss. A replica tries once a second.
+/// The longest time that clients wait for a replica to connect, if the primary knows of its loss.
 const REPLICAS_WAIT_MS: u64 = 5000;
+
+/// The same for a server that does not know of any replica, as it is either new or has lost its whole directory. A replica that finds the
+/// port closed tries again every 20 ms.
+const UNKNOWN_REPLICAS_WAIT_MS: u64 = 100;
 
 /// A primary that has keys, and has served for this long since its loss, is not held. Its clients have gone on, so a replica that returns
 /// only now must not take its place.
@@ -35,15 +41,16 @@ fn began_after_loss(node: &Node) -> bool {
         && matches!(position.latest_beginning().0, Some(Cause::Loss) | None)
 }
 
-/// Keeps clients from the data if this primary was held when it ended, or if it has had replicas and starts with old data.
+/// Keeps clients from the data if this primary was held when it ended, or if it starts with old data and may have had replicas.
 pub(crate) fn before_loading(node: &Node, data: StartData) {
     if data == StartData::Brought || !began_after_loss(node) {
         return;
     }
-    let file = node.replication.ancestry();
+    let (file, config) = (node.replication.ancestry(), node.config.load());
+    let has_files = config.persistence.appendonly || !config.persistence.save.is_empty();
     if file.own.is_held {
         node.replication.doubt.set(Some(Doubt::Lost));
-    } else if file.saved.is_some() && data == StartData::Old {
+    } else if (file.saved.is_some() || has_files) && data == StartData::Old {
         node.replication.doubt.set(Some(Doubt::AwaitsReplicas));
     }
 }
@@ -58,10 +65,22 @@ pub(crate) fn after_loading(node: &Node, data: StartData) {
 
 /// Ends the wait for replicas when its time is over. Call this periodically.
 pub(super) fn end_late_wait(node: &Node) {
+    if !node.replication.doubt.is(Doubt::AwaitsReplicas) {
+        return;
+    }
+    let wait_ms = match node.replication.ancestry().saved {
+        Some(_) => REPLICAS_WAIT_MS,
+        None => UNKNOWN_REPLICAS_WAIT_MS,
+    };
     let start = node.files.start.data();
-    if start.is_some_and(|(_, at_ms)| steady_ms() >= at_ms + REPLICAS_WAIT_MS) {
+    if start.is_some_and(|(_, at_ms)| steady_ms() >= at_ms + wait_ms) {
         node.replication.doubt.end(Doubt::AwaitsReplicas);
     }
+}
+
+/// On a replica: whether it must reach a returning primary at once, because it has data that the primary may have lost.
+pub(in crate::command) fn may_have_to_report(node: &Node) -> bool {
+    guards_data(node) && !node.keyspace.is_empty()
 }
 
 /// On a replica: returns `Some` if `primary` has lost writes that this node can serve in its place. The value tells whether the two have
@@ -82,8 +101,42 @@ pub(in crate::command) fn note_held_primary(node: &Node) {
     ancestry::note_not_kept(node);
 }
 
-/// On a primary: a replica has writes that this node has lost. Returns true if this node is held.
-pub(in crate::command) fn hear(node: &Node, share_history: bool) -> bool {
+/// On a replica: passes on the report of one of its own replicas, if there is one, by `tell`. Returns true if the primary is held.
+pub(in crate::command) fn pass_on(
+    link: &Link,
+    tell: impl FnOnce(bool) -> io::Result<bool>,
+) -> io::Result<bool> {
+    let report = *link.loss_report.lock();
+    let (is_held, next) = match report {
+        LossReport::Due { share_history } if tell(share_history)? => (true, report),
+        LossReport::Due { .. } => (false, LossReport::Declined),
+        LossReport::Declined | LossReport::None => (false, LossReport::None),
+    };
+    *link.loss_report.lock() = next;
+    Ok(is_held)
+}
+
+/// A replica has writes that this node lacks. Returns true if that replica must keep them, and must not follow this node for now.
+/// `was_caught_up` tells whether this node was a replica with all writes of its primary when the two compared their data.
+pub(in crate::command) fn hear(node: &Node, share_history: bool, was_caught_up: bool) -> bool {
+    match node.replication.following.link() {
+        Some(link) => was_caught_up && guards_data(node) && ask_primary(&link, share_history),
+        None => hold(node, share_history),
+    }
+}
+
+/// Returns false if the primary has already declined to stop. Otherwise this replica connects again, and [asks](pass_on) it.
+fn ask_primary(link: &Link, share_history: bool) -> bool {
+    let mut report = link.loss_report.lock();
+    if *report == LossReport::None {
+        *report = LossReport::Due { share_history };
+        link.hang_up();
+    }
+    *report != LossReport::Declined
+}
+
+/// Holds this primary if it has lost data. Returns true if it is held.
+fn hold(node: &Node, share_history: bool) -> bool {
     // The role cannot change while a slot is locked.
     let _locks = node.keyspace.lock(Access::Slots(&[0]));
     if node.replication.doubt.is(Doubt::Lost) {
@@ -103,6 +156,10 @@ pub(in crate::command) fn hear(node: &Node, share_history: bool) -> bool {
     }
     node.replication.doubt.set(Some(Doubt::Lost));
     ancestry::begin_hold(node);
+    // Other replicas may have copied the loss. They learn of it when they connect again.
+    for replica in node.replication.replicas.all() {
+        replica.client.kill();
+    }
     log_held();
     true
 }

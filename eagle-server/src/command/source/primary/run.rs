@@ -48,7 +48,10 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
         let began = Instant::now();
         let (host, port) = (&link.primary.host, link.primary.port);
         tracing::info!("Connecting to MASTER {host}:{port}");
-        let ended = connection(&thread, link, &mut shortage);
+        let patience = lost_data::may_have_to_report(node).then_some(REST);
+        let ended = connection(&thread, link, &mut shortage, patience.unwrap_or_default());
+        let is_closed = |error: &io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
+        let has_waited = patience.is_some() && ended.as_ref().is_err_and(is_closed);
         let (phase, was_up) = (link.phase(), link.is_up());
         shortage.note(node, &ended, phase == LinkPhase::Sync);
         // Give back this thread's cached pages: other threads cannot ask for them while it sleeps.
@@ -93,7 +96,11 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
         }
         // Reconnect at once if the link had lasted: the longer it is down, the more likely the primary's backlog loses
         // our offset.
-        let until = if was_up { began } else { Instant::now() } + rest;
+        let until = if was_up || has_waited {
+            began
+        } else {
+            Instant::now()
+        } + rest;
         while !is_over() && Instant::now() < until {
             std::thread::sleep(LOOK);
         }
@@ -156,8 +163,13 @@ fn silence(phase: LinkPhase) -> &'static str {
     }
 }
 
-/// Connects to the primary, and follows it as long as the connection lasts.
-fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) -> io::Result<()> {
+/// Connects to the primary, and follows it as long as the connection lasts. `patience` is as in [`Dialing`].
+fn connection(
+    thread: &Rc<Thread>,
+    link: &Arc<Link>,
+    shortage: &mut Shortage,
+    patience: Duration,
+) -> io::Result<()> {
     let node = &thread.node;
     // PSYNC asks for the stream after this node's offset, so the log ring must exist.
     node.follow_ring();
@@ -165,6 +177,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     let dialing = Dialing {
         source: eagle_cluster::outbound::source(),
         timeout: Duration::from_secs(config.replication.repl_timeout.into()),
+        patience,
         connector: node.process.tls.replication_connector(),
     };
     let mut wire = Wire::dial(link, dialing)?;
@@ -216,7 +229,7 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
         _ => None,
     };
     let description = match primary {
-        None if ancestry::guards_data(node) && !node.keyspace.is_empty() => describe(&mut wire)?,
+        None if ancestry::values_data(node) && !node.keyspace.is_empty() => describe(&mut wire)?,
         _ => None,
     };
     let hands_over = node.replication.failover.phase() == HandoverPhase::InProgress;
@@ -313,26 +326,40 @@ fn connection(thread: &Rc<Thread>, link: &Arc<Link>, shortage: &mut Shortage) ->
     ended
 }
 
-/// Fails if the primary has returned without its data, and has agreed to stop. If the primary has other data altogether, this replica stops
-/// serving its own.
+/// Fails if the primary has returned without its data, and has agreed to stop. This replica stops serving its own data if they have the same
+/// loss, or if the primary has other data altogether.
 fn compare_data(node: &Node, wire: &mut Wire, primary: &Ancestry) -> io::Result<()> {
     const HELD: &str = "the primary has lost its data, so this replica keeps its own. Promote this replica. To give its data up, send \
                         the primary REPLICAOF NO ONE";
+    const SHARES_LOSS: &str = "the primary has lost data, and this replica lacks them too. Promote the replica that has them. To give \
+                               those data up, send the primary REPLICAOF NO ONE";
     let link = wire.link().clone();
+    link.note_primary_offset(primary.position.written);
+    let stop_serving = || {
+        while_followed(node, &link, |_| {
+            node.replication.doubt.set(Some(Doubt::NoCopy));
+            Ok(())
+        })
+    };
+    let fail = |cause: &'static str| {
+        link.set_obstacle(Some(cause.to_owned()));
+        Err(io::Error::other(cause))
+    };
     if let Some(share_history) = lost_data::find(node, &link, primary)
         && tell_of_loss(wire, share_history)?
     {
         lost_data::note_held_primary(node);
-        link.set_obstacle(Some(HELD.to_owned()));
-        return Err(io::Error::other(HELD));
+        return fail(HELD);
     }
-    if !ancestry::is_stranger(node, &link, primary) {
-        return Ok(());
+    let is_held = lost_data::pass_on(&link, |shares| tell_of_loss(wire, shares))?;
+    if (is_held || primary.is_held) && primary.position.contains(&ancestry::position(node)) {
+        stop_serving()?;
+        return fail(SHARES_LOSS);
     }
-    while_followed(node, &link, |_| {
-        node.replication.doubt.set(Some(Doubt::NoCopy));
-        Ok(())
-    })
+    match ancestry::is_stranger(node, &link, primary) {
+        true => stop_serving(),
+        false => Ok(()),
+    }
 }
 
 /// Saves this node's data to a file if the primary has lost writes that this node still has. If saving fails, closes the connection and

@@ -15,14 +15,15 @@ use crate::command::request::Request;
 use crate::command::request::context::Context;
 use crate::command::request::spec::Flags;
 use crate::node::Node;
-use crate::repl::{History, Link};
+use crate::repl::{Doubt, History, Link};
 use eagle_base::clock::steady_ms;
 
 /// Whether this replica is known to lack data that its primary has, so that it must not be promoted.
 pub(crate) fn lacks_data(node: &Node) -> bool {
     let has_nothing =
         |link: &Link| link.data_age_ms(steady_ms()).is_none() && node.keyspace.is_empty();
-    History::is_incomplete(&node.keyspace)
+    node.replication.doubt.is(Doubt::NoCopy)
+        || History::is_incomplete(&node.keyspace)
         || node.is_damaged()
         || node.is_replacing_pool()
         || node

@@ -8,10 +8,12 @@ use crate::node::Node;
 use crate::repl::{Doubt, Link};
 use eagle_base::clock::unix_ms;
 use eagle_base::position::Cause;
+use eagle_cluster::state::ClusterState;
 use eagle_core::store::{Access, DATABASES_MAX};
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Returns true if the copy of this cache is older than a failover explains. The node has followed `link`, and is promoted for `cause`.
+/// Returns true if the copy of this cache is known to lack writes, or is older than a failover explains. The node has followed `link`, and
+/// is promoted for `cause`.
 pub(super) fn is_found(node: &Node, link: &Link, cause: Cause) -> bool {
     let config = node.config.load();
     let failover_s = match node.cluster {
@@ -24,11 +26,18 @@ pub(super) fn is_found(node: &Node, link: &Link, cause: Cause) -> bool {
         && config.replication.replica_drop_outdated_cache
         && cause != Cause::Lossless
         && (link.is_up() || link.has_old_copy())
-        && link.is_older_than(limit_s)
+        && (link.is_older_than(limit_s) || link.is_primary_beyond(node.keyspace.ring_head()))
 }
 
-/// Updates the hint for [`is_outdated_replica`]. Call it periodically.
+/// Notes the primary's offset from the cluster bus, and updates the hint for [`is_outdated_replica`]. Call it periodically.
 pub(in crate::command) fn look_at_copy(node: &Node) {
+    if let (Some(cluster), Some(link)) = (&node.cluster, node.replication.following.link())
+        && is_preset_cache(&node.config.load())
+        && !node.replication.following.is_recast()
+        && let Some(offset) = cluster.look(ClusterState::recent_primary_offset)
+    {
+        link.note_primary_offset(offset);
+    }
     let (hint, is_outdated) = (&node.replication.seems_outdated, has_outdated_copy(node));
     // Requests read the hint.
     if hint.load(Relaxed) != is_outdated {
@@ -44,7 +53,8 @@ pub(in crate::command) fn is_outdated_replica(node: &Node) -> bool {
 fn has_outdated_copy(node: &Node) -> bool {
     (node.cluster.as_ref()).is_some_and(|cluster| !cluster.gate().is_on())
         && (node.replication.following.link())
-            .is_some_and(|it| is_found(node, &it, Cause::Failover))
+            // A replica that still receives the stream is only a moment behind.
+            .is_some_and(|it| it.is_older_than(1) && is_found(node, &it, Cause::Failover))
 }
 
 /// Deletes the keys if this node was promoted with an outdated copy. Call it without any slot locked.
