@@ -387,3 +387,19 @@ fn health_reports_a_slot_that_no_node_claims() {
         !health(&cluster.nodes[1]).contains("slot 5061")
     });
 }
+
+#[test]
+fn moved_keys_in_a_snapshot_that_a_primary_loads_are_kept() {
+    let mut cluster = filled();
+    send(&cluster.nodes[0], "SAVE");
+    let (slot, target) = (SLOT, cluster.id(1));
+    let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {target}");
+    send(&cluster.nodes[0], &line);
+    wait_until("the deletion", LONG, || {
+        served(&cluster.nodes[0], &["DBSIZE"]).int() == 1
+    });
+    send(&cluster.nodes[1], "DEL bar");
+    cut_power(&mut cluster.nodes[0]);
+    cluster.nodes[0].start();
+    wait_kept(&cluster.nodes[0]);
+}

@@ -72,6 +72,11 @@ pub(crate) fn start(node: &Arc<Node>) {
         hold(node, &of_other_shards(&topology));
         cluster.wake_cleaner();
     }
+    if node.storage.opened.0.created && node.files.start.files_end().is_none() {
+        // This node has loaded a snapshot, which may be older than a migration. The target has then never had these values.
+        hold(node, topology.hidden());
+        cluster.wake_cleaner();
+    }
     let found = unhidden(node, &topology);
     let mut state = node.peers.foreign_keys.lock();
     (state.stray, state.suspected) = (found.clone(), found);
