@@ -33,6 +33,26 @@ pub(super) fn broadcasts_forbidden_key(case: &mut Case<'_>) -> bool {
             })
 }
 
+/// Whether each of EagleDB's invalidations is of keys that an earlier script has got as plain arguments, and has not declared.
+pub(super) fn names_undeclared_keys(case: &mut Case<'_>) -> bool {
+    let is_undeclared = |key: &[u8]| {
+        let mut scripts = case.before.iter().filter(|step| step.is_script());
+        scripts.any(|step| {
+            let [_, _, count, rest @ ..] = &step.args[..] else {
+                return false;
+            };
+            let count = String::from_utf8_lossy(count).parse().ok();
+            let first = rest.iter().position(|word| word == key);
+            first.zip(count).is_some_and(|(at, count)| at >= count)
+        })
+    };
+    let mut told = case.ours.items().iter();
+    told.all(|told| match told.items().last() {
+        Some(Reply::Array(keys)) => keys.iter().filter_map(Reply::bytes).all(is_undeclared),
+        _ => false,
+    })
+}
+
 /// Whether this is a payload of RDB version 10 with a type that came after it.
 pub(super) fn is_ahead_of_version(word: &[u8]) -> bool {
     matches!(word, [20..=25, .., 10, 0, _, _, _, _, _, _, _, _])

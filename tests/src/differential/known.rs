@@ -6,7 +6,7 @@
 use super::Reference::{self, Redis70, Redis80, Redis88, Valkey91};
 use super::conditions::{
     broadcasts_forbidden_key, differs_in_invalid_scores, distances, has_unsound_stream,
-    is_ahead_of_version, is_out_of_range,
+    is_ahead_of_version, is_out_of_range, names_undeclared_keys,
 };
 use super::reference::is_odd_number;
 use super::rule::{Effect, Known, Part};
@@ -752,6 +752,17 @@ pub(super) const KNOWN: &[Known] = &[
         theirs: &["[]"],
         example: "HELLO 3 ; CLIENT TRACKING ON BCAST ; HSETEX k PXAT 1 FIELDS 1 f v ; PING",
         ..STATE
+    },
+    Known {
+        name: "a key that a script reads is tracked, even if the script has not declared it",
+        references: &[Redis70],
+        part: Part::Told,
+        requests: &["*"],
+        ours: &["[*invalidate\", [*]]]"],
+        theirs: &["[]"],
+        condition: names_undeclared_keys,
+        effect: Effect::StateSeldom,
+        example: "HELLO 3 ; CLIENT TRACKING ON ; SCRIPT: GET k ; 1> SET k v ; PING",
     },
     Known {
         name: "BCAST names no key that the client's user may not read",

@@ -126,23 +126,25 @@ fn copies_of_keys_of_any_node_are_invalidated() {
 }
 
 #[test]
-fn a_copy_of_a_key_that_a_forwarded_script_has_not_declared_is_invalidated() {
+fn a_copy_of_a_key_that_a_script_has_not_declared_is_invalidated() {
     for dialect in ["redis-7.0", "redis-8.8"] {
         let launch = Launch::eagledb().option("cluster-routing", "proxy");
         let cluster = Cluster::create(vec![launch.option("dialect", dialect); 3]);
         let mut writer = cluster.nodes[2].client();
-        let mut caching = Caching::new(cluster.nodes[0].client(), &[], "{foo}hidden");
-        caching.wait_until_fed(&["GET", "foo"]);
-        writer.call(&["SET", "{foo}hidden", "old"]).assert_ok();
-        let script = [
-            "EVAL",
-            "return redis.call('get', '{foo}hidden')",
-            "1",
-            "foo",
-        ];
-        caching.copy = Some(caching.call(&script).text());
-        writer.call(&["SET", "{foo}hidden", "new"]).assert_ok();
-        caching.wait_until_told();
+        for node in [0, 2] {
+            let mut caching = Caching::new(cluster.nodes[node].client(), &[], "{foo}hidden");
+            caching.wait_until_fed(&["GET", "foo"]);
+            writer.call(&["SET", "{foo}hidden", "old"]).assert_ok();
+            let script = [
+                "EVAL",
+                "return redis.call('get', '{foo}hidden')",
+                "1",
+                "foo",
+            ];
+            caching.copy = Some(caching.call(&script).text());
+            writer.call(&["SET", "{foo}hidden", "new"]).assert_ok();
+            caching.wait_until_told();
+        }
     }
 }
 

@@ -48,16 +48,16 @@ impl Context<'_> {
         }
     }
 
-    /// Remembers keys for a script's read: the script's declared keys or the call's, depending on the emulated version.
+    /// Remembers keys for a script's read: those of the call, and in Redis 7.0's dialect also all that the script has declared.
     pub(in crate::command) fn remember_script_read(
         &mut self,
         script: &Request<'_>,
         call: &Request<'_>,
     ) {
-        match self.config.dialect().scripts_track_declared_keys {
-            true => self.remember_keys(script),
-            false => self.remember_keys(call),
+        if self.config.dialect().scripts_track_declared_keys {
+            self.remember_keys(script);
         }
+        self.remember_keys(call);
     }
 
     /// Remembers the keys of a command, if its client caches keys and wants these tracked.

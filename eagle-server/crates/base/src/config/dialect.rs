@@ -177,7 +177,7 @@ differences! {
     latency_has_totals: bool = [false, false, true];
     /// What INFO says if there were more error codes than are counted.
     error_overflow: ErrorOverflow = [ErrorOverflow::Ignored, ErrorOverflow::EndsCounting, ErrorOverflow::CountedApart];
-    /// Client-side caching tracks the keys that a script declared, not the keys that it read.
+    /// Client-side caching tracks all keys that a script has declared, besides those that it reads.
     scripts_track_declared_keys: bool = [true, false, false];
     /// RANDOMKEY returns an expired key if all keys have expired and cannot be deleted now.
     randomkey_names_kept_key: bool = [false, true, true];
