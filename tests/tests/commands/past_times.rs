@@ -14,8 +14,8 @@ fn dump(client: &mut Client, value: &[u8]) -> Vec<u8> {
 }
 
 /// Runs each write on a missing key and on a string. `PAYLOAD` stands for a dump.
-fn effects(launch: Launch, writes: &[&str]) -> Vec<Effects> {
-    let server = launch.option("notify-keyspace-events", "EAn").start();
+fn effects(launch: Launch, classes: &str, writes: &[&str]) -> Vec<Effects> {
+    let server = launch.option("notify-keyspace-events", classes).start();
     let (mut client, mut listener) = (server.client(), server.client());
     client
         .call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"])
@@ -89,10 +89,34 @@ fn a_time_in_the_past_has_the_events_and_counts_of_the_dialect() {
         };
         let writes = [COMMON, later].concat();
         let ours = Launch::eagledb().option("dialect", reference.dialect());
-        let pairs = std::iter::zip(effects(ours, &writes), effects(theirs, &writes));
+        let [ours, theirs] = [ours, theirs].map(|launch| effects(launch, "EAn", &writes));
+        let pairs = std::iter::zip(ours, theirs);
         for (number, (found, expected)) in pairs.enumerate() {
             assert_eq!(found, expected, "{reference:?}: {}", writes[number / 2]);
         }
+    }
+}
+
+#[test]
+fn msetex_tells_of_replaced_values_as_redis_does() {
+    const WRITES: &[&str] = &[
+        "MSETEX 1 k v EXAT 1",
+        "MSETEX 2 l v k w EXAT 1",
+        "MSETEX 2 k v k w EXAT 1",
+        "MSETEX 1 k v XX EXAT 1",
+        "MSETEX 2 k v l w EX 1000",
+        "MSETEX 2 k v k w EX 1000",
+        "MSETEX 1 k v KEEPTTL",
+        "EVAL redis.call('SADD','s',1)redis.call('MSETEX',1,'s',1,'EXAT',1) 0",
+        "EVAL redis.call('SADD','s',1)redis.call('MSETEX',1,'s',1,'EX',1000) 0",
+    ];
+    let Some(theirs) = Reference::Redis88.theirs() else {
+        return;
+    };
+    let ours = Launch::eagledb().option("dialect", "redis-8.8");
+    let [ours, theirs] = [ours, theirs].map(|launch| effects(launch, "EAnoc", WRITES));
+    for (number, (found, expected)) in std::iter::zip(ours, theirs).enumerate() {
+        assert_eq!(found, expected, "{}", WRITES[number / 2]);
     }
 }
 

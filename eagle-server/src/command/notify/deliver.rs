@@ -136,7 +136,7 @@ impl Context<'_> {
     }
 
     /// Raises the events for what the view has recorded: expired keys and fields that were removed, and new keys.
-    fn raise_noted(&mut self) {
+    pub(super) fn raise_noted(&mut self) {
         let wanted = self.config.monitoring.notify_keyspace_events;
         let now_at = self.out.mark();
         let (expired, created) = (self.view.expired(), self.view.created());

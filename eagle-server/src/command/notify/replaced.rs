@@ -34,13 +34,22 @@ pub(in crate::command) fn replaced_notices(
     old: Option<ValueType>,
     wanted: EventClasses,
 ) -> Vec<Notice> {
+    notices((db, key), old, || type_at(view, db, key), wanted)
+}
+
+fn notices(
+    (db, key): (u8, &[u8]),
+    old: Option<ValueType>,
+    new: impl FnOnce() -> Option<ValueType>,
+    wanted: EventClasses,
+) -> Vec<Notice> {
     let mut names = Vec::new();
     if old.is_some() && wanted.publish(EventClasses::OVERWRITTEN) {
         names.push("overwritten");
     }
     if old.is_some()
         && wanted.publish(EventClasses::TYPE_CHANGED)
-        && type_at(view, db, key).is_some_and(|new| Some(new) != old)
+        && new().is_some_and(|new| Some(new) != old)
     {
         names.push("type_changed");
     }
@@ -79,11 +88,40 @@ impl Context<'_> {
     pub(super) fn raise_before_store(&mut self, db: u8, name: &str, key: &[u8]) {
         if let Some(types) = &mut self.events.types
             && STORES.contains(&name)
-            && let Some(new) = type_at(&self.view, db, key)
+            // A string may have an expiry time in the past. Looking it up would delete it.
+            && let Some(new) = (name == "set")
+                .then_some(ValueType::STRING)
+                .or_else(|| type_at(&self.view, db, key))
         {
             // MSET may name the key again.
             let old = types.insert(key.into(), new);
-            self.notify_replaced(db, key, old);
+            let wanted = self.config.monitoring.notify_keyspace_events;
+            for notice in notices((db, key), old, || Some(new), wanted) {
+                self.events.push(notice, self.out.mark());
+            }
         }
+    }
+
+    /// Raises the events of a key that MSETEX has set, with the expiry time `at_ms`.
+    pub(in crate::command) fn notify_set_until(&mut self, key: &[u8], at_ms: u64) {
+        self.raise_noted();
+        self.raise_before_store(self.db(), "set", key);
+        // Without the types, `set` does not raise those events again.
+        let mut types = self.events.types.take();
+        let mut events = [
+            (EventClasses::STRING, "set"),
+            (EventClasses::GENERIC, "expire"),
+        ];
+        if self.node.dialect().msetex_raises_expire_first {
+            events.reverse();
+        }
+        for (class, name) in events {
+            self.notify(class, name, key);
+        }
+        if let Some(types) = types.as_mut().filter(|_| self.is_past(at_ms)) {
+            // If the command names the key again, it finds no value to replace.
+            types.remove(key);
+        }
+        self.events.types = types;
     }
 }

@@ -92,17 +92,12 @@ fn set_all(cx: &mut Context<'_>, pairs: &[Pair<'_>], ttl: Ttl) -> Result<(), Com
     if cx.config.monitoring.notify_keyspace_events.is_empty() {
         return Ok(cx.view.set_strings(db, pairs, StringForm::Auto, ttl)?);
     }
-    let expires = matches!(ttl, Ttl::At(_));
-    let is_expire_first = cx.node.dialect().msetex_raises_expire_first;
     // Set them one by one, so that all events of a key, such as `new`, come before those of the next key.
     for [key, value] in pairs {
         cx.view.set_string(db, key, value, StringForm::Auto, ttl)?;
-        if expires && is_expire_first {
-            cx.notify(EventClasses::GENERIC, "expire", key);
-        }
-        cx.notify(EventClasses::STRING, "set", key);
-        if expires && !is_expire_first {
-            cx.notify(EventClasses::GENERIC, "expire", key);
+        match ttl {
+            Ttl::At(at_ms) => cx.notify_set_until(key, at_ms),
+            Ttl::Clear | Ttl::Keep => cx.notify(EventClasses::STRING, "set", key),
         }
     }
     Ok(())
