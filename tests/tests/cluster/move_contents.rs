@@ -250,3 +250,77 @@ fn tls_replication_encrypts_a_move() {
     assert_eq!(pair.outcome(0), Ok(()));
     assert_eq!(pair.at(1, "GET {b}k").text(), "1");
 }
+
+#[test]
+fn moved_keys_keep_their_idle_times_and_frequencies() {
+    for (policy, option, number) in [
+        ("noeviction", "IDLETIME", 5000),
+        ("allkeys-lru", "IDLETIME", 5000),
+        ("allkeys-lfu", "FREQ", 200),
+    ] {
+        let launch = Launch::eagledb().option("maxmemory-policy", policy);
+        let launch = launch.option("cluster-databases", "2");
+        let pair = Pair::of([launch.clone(), launch]);
+        let mut client = pair.client(0);
+        let long_list = format!("RPUSH {{b}}k{}", " element".repeat(20_000));
+        let keys = [
+            ("0", "{b}string", "SET {b}k v EX 9000"),
+            ("0", "{b}list", &long_list),
+            ("0", "{b}stream", "XADD {b}k * f v"),
+            ("1", "{b}hash", "HSET {b}k f v"),
+        ];
+        for (db, key, write) in keys {
+            client.call(&["SELECT", db]).assert_ok();
+            run(&mut client, write).assert_no_error();
+            let payload = client.call(&["DUMP", "{b}k"]);
+            client.call(&["DEL", "{b}k"]).assert_no_error();
+            let number = number.to_string();
+            let words = ["RESTORE", key, "9000000", "", option, &number];
+            let mut words = words.map(str::as_bytes);
+            words[3] = payload.bytes().expect("a payload");
+            client.call(&words).assert_ok();
+        }
+        pair.move_from(0);
+        let mut client = pair.client(1);
+        for (db, key, _) in keys {
+            client.call(&["SELECT", db]).assert_ok();
+            let found = client.call(&["OBJECT", option, key]).int();
+            let near = number - 10..number + 600;
+            assert!(near.contains(&found), "{policy}: {key} has {found}");
+        }
+    }
+}
+
+#[test]
+fn a_key_that_is_written_during_its_move_is_not_idle() {
+    let pair = pair();
+    pair.begin_and_hold();
+    pair.at(0, "SET {b}k v").assert_ok();
+    pair.release();
+    assert_eq!(pair.outcome(0), Ok(()));
+    pair.0.wait_agreed();
+    let idle_s = pair.at(1, "OBJECT IDLETIME {b}k").int();
+    assert!(idle_s < 600, "{idle_s}");
+}
+
+#[test]
+fn a_moved_stream_keeps_its_counters_and_the_times_of_its_consumers() {
+    let launch = Launch::eagledb().option("dialect", "redis-8.8");
+    let pair = Pair::of([launch.clone(), launch]);
+    let mut client = pair.client(0);
+    for line in [
+        "XGROUP CREATE {b}s g 0 MKSTREAM",
+        "XCFGSET {b}s IDMP-DURATION 9000 IDMP-MAXSIZE 1",
+        "XADD {b}s IDMP p 1 * f v",
+        "XADD {b}s IDMP p 2 * f v",
+        "XADD {b}s IDMP p 2 * f v",
+        "XGROUP CREATECONSUMER {b}s g silent",
+        "XREADGROUP GROUP g busy COUNT 1 STREAMS {b}s >",
+        "XREADGROUP GROUP g done NOACK STREAMS {b}s >",
+    ] {
+        run(&mut client, line).assert_no_error();
+    }
+    let before = pair.at(0, "XINFO STREAM {b}s FULL");
+    pair.move_from(0);
+    assert_eq!(pair.at(1, "XINFO STREAM {b}s FULL"), before);
+}

@@ -199,6 +199,35 @@ fn rules_and_queries_work_while_their_slot_moves() {
     }
 }
 
+/// A Redis replica of the target drops a rule if a sample arrives while it has only one end of that rule.
+#[test]
+fn the_ends_of_a_rule_arrive_with_nothing_between_them() {
+    let target = Launch::eagledb().option("notify-keyspace-events", "KA");
+    let pair = Pair::of([Launch::eagledb(), target]);
+    let mut client = pair.client(0);
+    let series = ["{b}a", "{b}k", "{b}z"];
+    for key in series {
+        must_run(&mut client, &format!("TS.CREATE {key}"));
+    }
+    let elements = " element".repeat(20_000);
+    for line in [
+        "TS.CREATERULE {b}k {b}a AGGREGATION sum 2",
+        "TS.CREATERULE {b}k {b}z AGGREGATION sum 2",
+        &format!("RPUSH {{b}}list-after-k{elements}"),
+        &format!("RPUSH {{b}}before-k{elements}"),
+    ] {
+        must_run(&mut client, line);
+    }
+    let mut listener = pair.client(1);
+    must_run(&mut listener, "PSUBSCRIBE __keyspace@0__:*");
+    pair.move_from(0);
+    let keys = std::iter::repeat_with(|| listener.receive().unwrap().items()[2].text());
+    let is_series = |channel: &String| series.iter().any(|key| channel.ends_with(key));
+    let from_first = keys.skip_while(|channel| !is_series(channel));
+    let arrived: Vec<_> = from_first.take(series.len()).collect();
+    assert!(arrived.iter().all(is_series), "{arrived:?}");
+}
+
 #[test]
 fn no_bucket_is_closed_while_the_keys_of_its_rule_are_on_two_nodes() {
     let pair = Pair::of([Launch::eagledb(), Launch::eagledb()]);

@@ -14,6 +14,7 @@ use crate::command::service::moves;
 use crate::session::{ReplyMode, Session};
 use eagle_cluster::moves::Inbound;
 use eagle_core::resp::Writer;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// How often the source is told that this node is alive, in milliseconds. It sends something at least as often.
 const ACK_PERIOD_MS: u64 = 500;
@@ -35,6 +36,9 @@ pub(super) fn run(
         Ok(None) => return WAIT,
         Err(why) => return give_up(session, &why),
     };
+    // The request runs at time 0, so that nothing expires. The keys that it writes are still used now.
+    let settings = batch.thread.node.keyspace.settings();
+    settings.timeless_clock_ms.store(batch.now_ms, Relaxed);
     let mark = out.mark();
     // With replies on, the request takes the way of any other.
     session.reply = ReplyMode::On;

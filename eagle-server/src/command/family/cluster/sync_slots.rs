@@ -7,6 +7,7 @@
 //! - `CONFIRMED`: the target serves the slots, so the source may delete their keys.
 //! - `REQUEST NAME name SLOTSRANGE ... NODE id`: MIGRATESLOTS with a name that the target has chosen.
 //! - `FUNCTIONS`: FUNCTION DUMP, for which the other node then needs no further right.
+//! - `USAGE`: the access times of keys that were sent. Before ESTABLISH, the question whether the target takes them.
 
 use super::migrate_slots::{check_room, error, export, owner, ranges};
 use super::order::order;
@@ -81,6 +82,7 @@ fn syncslots(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             }
         }
         "CAPA" => Ok(Flow::Done),
+        "USAGE" if args.is_empty() => cx.reply_ok(),
         "FUNCTIONS" => cx.reply_bulk(&moves::dump_libraries(cx.node)),
         word if OF_LINKS.contains(&word) => Err(error(format!(
             "CLUSTER SYNCSLOTS {word} should only be used by slot migration clients"
@@ -245,6 +247,7 @@ fn go_on(cx: &mut Context<'_>, job: &Arc<Job>, word: &str, args: Args<'_>) -> Ou
             cx.node.send(&cx.session.info, answer.into());
         }
         ("CAPA", _) => {}
+        ("USAGE", _) => moves::take_usage(cx, &job.slots, args)?,
         ("PROBE", _) => cx.out.raw(&message(&["PROBE"])),
         ("SNAPSHOT-EOF", Phase::Snapshot) => {
             job.advance(Phase::Streaming);

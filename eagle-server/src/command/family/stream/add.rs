@@ -9,6 +9,7 @@ use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
+use crate::session::Origin;
 use eagle_base::config::special::EventClasses;
 use eagle_core::store::{StreamId, StreamRef, Trim, TrimTo};
 
@@ -277,6 +278,9 @@ pub(super) const XSETID: Command = Command::new(
 fn xsetid(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (key, db) = (args.word()?, cx.db());
     let last = id::strict(args.word()?, 0)?;
+    if cx.origin() == Origin::Import && args.accept("usage") {
+        return super::pieces::take_usage(cx, key, args);
+    }
     let (mut added, mut max_deleted) = (None, StreamId::MIN);
     while !args.is_empty() {
         let more = args.len() > 1;

@@ -4,9 +4,13 @@
 //! target gets a placeholder for each such entry, and deletes nothing until it has the groups.
 
 use super::id;
+use crate::command::request::args::Args;
+use crate::command::request::context::{Context, Outcome};
+use crate::command::request::errors;
 use crate::command::request::types::pieces::{Change, GONE, Pieces, STEP_BYTES};
 use eagle_base::propagation::request;
 use eagle_core::store::{StoreError, StreamId, StreamRef, View};
+use eagle_core::text::integer::parse_u64;
 use eagle_persist::aof::requests::{Many, id_text, write_stream_groups, write_stream_ids};
 use std::collections::BTreeSet;
 
@@ -126,4 +130,30 @@ impl Entries {
         }
         write_stream_ids(out, key, stream);
     }
+}
+
+/// Sets the counters of an imported stream and the times of its consumers, by the words that `service/moves/usage.rs` describes.
+pub(super) fn take_usage(cx: &mut Context<'_>, key: &[u8], mut args: Args<'_>) -> Outcome {
+    let counters = parse_u64(args.word()?).zip(parse_u64(args.word()?));
+    let (consumers, []) = args.rest().as_chunks() else {
+        return Err(errors::SYNTAX);
+    };
+    let db = cx.db();
+    cx.view.edit_stream(db, key, false, |stream| {
+        if let Some((added, duplicates)) = counters {
+            stream.set_message_counters(added, duplicates)?;
+        }
+        for [group, name, seen, active] in consumers {
+            let group = stream.stream().group(group);
+            if let Some(consumer) = group.and_then(|group| group.consumer(name))
+                && let Some(seen_ms) = parse_u64(seen)
+            {
+                stream.see_consumer(&consumer, seen_ms)?;
+                stream.note_active(&consumer, parse_u64(active))?;
+            }
+        }
+        Ok(())
+    })?;
+    cx.effects.none();
+    cx.reply_ok()
 }

@@ -3,7 +3,7 @@
 use super::copier::Copier;
 use super::link::{Link, call_with_slots, silence};
 use super::outgoing::Outgoing;
-use super::{CAPABILITY, CONFIRMS, Cause, Failure, UNSAVED, pause, refusal, safety};
+use super::{CAPABILITY, CONFIRMS, Cause, Failure, UNSAVED, pause, refusal, safety, usage};
 use crate::command::request::types::pieces::STEP_BYTES;
 use crate::node::Node;
 use eagle_base::clock::steady_ms;
@@ -74,6 +74,7 @@ impl<'a> Attempt<'a> {
         job: &'a Job,
     ) -> Result<Attempt<'a>, Failure> {
         let mut link = Link::open(node, job)?;
+        let takes_usage = usage::is_known(&mut link)?;
         let myself = cluster.look(|state| state.my_id());
         let words: [&[u8]; 6] = [
             b"SYNCSLOTS",
@@ -102,6 +103,8 @@ impl<'a> Attempt<'a> {
         job.peer_confirms.store(false, Relaxed);
         out.say(&["ACK"]);
         node.follow_ring();
+        let mut copier = Copier::new(node, &job.slots);
+        copier.sends_usage = takes_usage;
         let now = Instant::now();
         Ok(Attempt {
             node,
@@ -109,7 +112,7 @@ impl<'a> Attempt<'a> {
             job,
             link,
             out,
-            copier: Copier::new(node, &job.slots),
+            copier,
             heard: Heard::default(),
             heard_at: now,
             acked_at: now,

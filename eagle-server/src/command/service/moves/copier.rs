@@ -17,12 +17,13 @@
 use super::changes::Changes;
 use super::outgoing::Outgoing;
 use super::pause::LOCK_WAIT_MAX;
+use super::usage::Usage;
 use super::{Cause, Failure};
 use crate::command::request::databases;
 use crate::command::request::keys::{self, KeyRef};
 use crate::command::request::spec::{KeyFlags, Scope};
 use crate::command::request::types;
-use crate::command::request::types::pieces::{Change, Pieces, STEP_BYTES};
+use crate::command::request::types::pieces::{Change, GONE, Pieces, STEP_BYTES};
 use crate::node::Node;
 use eagle_base::propagation::request;
 use eagle_cluster::SlotSet;
@@ -32,6 +33,7 @@ use eagle_core::store::{
 };
 use eagle_persist::aof::requests::write_key;
 use eagle_rdb::{Format, VERSION_VALKEY};
+use eagle_series::Series;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Stale keys are sent before the walk goes on if their names take more than this.
@@ -48,6 +50,8 @@ pub(in crate::command) struct Copier<'a> {
     turn: Turn,
     changes: Option<Changes>,
     progress: Progress,
+    /// The target takes the [usage](super::usage) of keys.
+    pub sends_usage: bool,
 }
 
 /// What the target has.
@@ -65,8 +69,13 @@ struct Progress {
     stale_bytes: usize,
     /// The stale key that is being sent in pieces.
     large: Option<Large>,
+    /// Keys that rules join with the time series just sent, in the same slot and database. They are sent next, with no change in
+    /// between: a Redis replica of the target drops a rule if a command finds only one of its ends.
+    linked: Vec<Box<[u8]>>,
     /// The target is an EagleDB, so it knows all commands.
     is_eagledb: bool,
+    /// Of the keys that the current step has sent, if the target takes it.
+    usage: Option<Usage>,
 }
 
 struct Large {
@@ -93,8 +102,11 @@ impl<'a> Copier<'a> {
                 stale: BTreeMap::new(),
                 stale_bytes: 0,
                 large: None,
+                linked: Vec::new(),
                 is_eagledb: false,
+                usage: None,
             },
+            sends_usage: false,
         }
     }
 
@@ -176,11 +188,15 @@ impl<'a> Copier<'a> {
         let guard = node.keyspace.pin();
         let view = node.keyspace.look_with(locks, &guard, 0, LOCK_WAIT_MAX);
         let bytes_max = out.unsent().len() + STEP_BYTES;
+        self.progress.usage = self.sends_usage.then(|| Usage::new(node));
         let done = node.keyspace.seals().verified(|| match stale {
             Some(place) => self.progress.resend(node, &view, place, out, bytes_max),
             None => self.progress.walk(&view, slot, out, bytes_max),
         });
         let done = done.map_err(Failure::of_damage)?;
+        if let Some(mut usage) = self.progress.usage.take() {
+            usage.send(out);
+        }
         done.map_err(|error| Failure::Lasting(format!("A key cannot be read: {error}")))
     }
 }
@@ -298,10 +314,13 @@ impl Progress {
             count += entries.len();
             self.found += entries.len() as u64;
             for entry in entries.drain(..) {
-                if view.is_bulky(db, entry.key()) {
+                if view.is_bulky(db, entry.key()) || !linked_keys(view, db, &entry)?.is_empty() {
                     self.mark_stale(slot, db, entry.key());
                 } else if !self.is_stale(slot, db, entry.key()) {
                     write_whole(view, db, &entry, may_repeat, out)?;
+                    if let Some(usage) = &mut self.usage {
+                        usage.note(view, db, &entry, out)?;
+                    }
                 }
             }
             (db, position) = next.map_or((db + 1, 0), |position| (db, position));
@@ -321,7 +340,6 @@ impl Progress {
         bytes_max: usize,
     ) -> Result<(), StoreError> {
         loop {
-            let first = || self.stale.get(&(slot, db))?.first().cloned();
             let fresh = |key| Large {
                 slot,
                 db,
@@ -330,7 +348,8 @@ impl Progress {
                 starts: 0,
                 hold: None,
             };
-            let Some(mut large) = self.large.take().or_else(|| first().map(fresh)) else {
+            let begun = self.large.take();
+            let Some(mut large) = begun.or_else(|| self.take_next(slot, db).map(fresh)) else {
                 return Ok(());
             };
             if !large.send(node, view, out)? {
@@ -338,10 +357,28 @@ impl Progress {
                 return Ok(());
             }
             self.mark_sent((slot, db), &large.key);
-            if out.unsent().len() >= bytes_max {
+            if let Some(entry) = view.find(db, &large.key) {
+                if let Some(usage) = &mut self.usage {
+                    usage.note(view, db, &entry, out)?;
+                }
+                let mut linked = linked_keys(view, db, &entry)?;
+                linked.retain(|key| self.is_stale(slot, db, key));
+                self.linked.append(&mut linked);
+            }
+            if self.linked.is_empty() && out.unsent().len() >= bytes_max {
                 return Ok(());
             }
         }
+    }
+
+    /// The stale key of a slot and database that is to be sent next.
+    fn take_next(&mut self, slot: u16, db: u8) -> Option<Box<[u8]>> {
+        while let Some(key) = self.linked.pop() {
+            if self.is_stale(slot, db, &key) {
+                return Some(key);
+            }
+        }
+        self.stale.get(&(slot, db))?.first().cloned()
     }
 }
 
@@ -407,6 +444,16 @@ fn write_whole(
     while !pieces.send(view, db, entry.key(), out.of(db))? {}
     write_expiry(db, entry, out);
     Ok(())
+}
+
+/// The other ends of a key's compaction rules, if it is a time series.
+fn linked_keys(view: &View<'_>, db: u8, entry: &KeyInfo<'_>) -> Result<Vec<Box<[u8]>>, StoreError> {
+    if entry.value_type() != ValueType::SERIES {
+        return Ok(Vec::new());
+    }
+    let pieces = view.series(db, entry.key())?.ok_or(GONE)?;
+    let head = Series::new(&pieces).head;
+    Ok(head.linked_keys().map(Box::from).collect())
 }
 
 fn write_expiry(db: u8, entry: &KeyInfo<'_>, out: &mut Outgoing) {

@@ -12,6 +12,7 @@
 //!   open_slots tells new replicas which slots move key by key
 //!   refusal    finds out why a Valkey has ended an import
 //!   replicas   tells replicas which slots are hidden
+//!   usage      access times, and the times and counters of streams
 //! ```
 
 mod attempt;
@@ -30,6 +31,7 @@ mod pause;
 mod refusal;
 mod replicas;
 mod safety;
+mod usage;
 mod watch;
 
 pub(in crate::command) use begin::{begin, forget_ended, has_keys, keep};
@@ -38,6 +40,7 @@ pub(crate) use open_slots::note_interruption;
 pub(in crate::command) use open_slots::open_slot_notes;
 pub(in crate::command) use pause::paused_slot;
 pub(in crate::command) use replicas::{announce, change_copies, hear_ping, hear_snapshot};
+pub(in crate::command) use usage::take_usage;
 pub(crate) use watch::pause_restored;
 pub use watch::{restore, watch};
 #[cfg(test)]
