@@ -1,5 +1,7 @@
 //! For each slot, the latest TIME of a script that has used it. `command/run/script_time.rs` says what that is for.
 
+use parking_lot::RwLock;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Slots share this many times. A script that meets the time of another slot only runs again without need.
@@ -53,5 +55,25 @@ impl ScriptTimes {
             .iter()
             .map(|time| time.load(Relaxed))
             .fold(0, u64::max)
+    }
+}
+
+/// The names of the functions with variables that another script has overtaken. They lock all slots before they call TIME.
+#[derive(Default)]
+pub(crate) struct LateFunctions(RwLock<BTreeSet<Box<str>>>);
+
+impl LateFunctions {
+    pub fn add(&self, name: &str) {
+        /// Beyond this number, most names are of deleted functions.
+        const NAMES_MAX: usize = 4096;
+        let mut names = self.0.write();
+        if names.len() >= NAMES_MAX {
+            names.clear();
+        }
+        names.insert(name.into());
+    }
+
+    pub fn has(&self, name: &str) -> bool {
+        self.0.read().contains(name)
     }
 }

@@ -4,7 +4,7 @@ use super::Node;
 use super::compression::InlineCompression;
 use super::paging::Paging;
 use super::repair::Repair;
-use super::script_times::ScriptTimes;
+use super::script_times::{LateFunctions, ScriptTimes};
 use crate::memory::credit::Credit;
 use crate::memory::pressure::{self, Pressure};
 use crate::memory::release::MemoryRelease;
@@ -39,6 +39,8 @@ pub struct Storage {
     pub compression: InlineCompression,
     pub density_credit: Credit,
     pub script_times: ScriptTimes,
+    /// The functions that lock all slots before they call TIME.
+    pub late_functions: LateFunctions,
     pub turns: Turns,
 }
 
@@ -57,6 +59,7 @@ impl Storage {
             compression: Default::default(),
             density_credit: Default::default(),
             script_times: Default::default(),
+            late_functions: Default::default(),
             turns: Default::default(),
         }
     }

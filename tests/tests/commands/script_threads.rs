@@ -297,3 +297,39 @@ fn time_does_not_go_backwards_between_scripts_that_use_an_undeclared_key() {
         }
     }
 }
+
+#[test]
+fn a_script_that_cannot_run_again_stores_no_earlier_time_than_another() {
+    const NOW: &str = "local time = redis.call('TIME') local now = time[1] * 1e6 + time[2]";
+    const STORE: &str =
+        "return now - (redis.call('SET', 'last', string.format('%d', now), 'GET') or 0)";
+    let quick = format!("{NOW} {STORE}");
+    let slow = format!(
+        "{NOW} {HAS_BEGUN} local function s() local t = redis.call('TIME') return t[1] + t[2] / 1e6 end \
+         while redis.call('PUBSUB', 'NUMSUB', 'go')[2] == 0 and s() < now / 1e6 + ARGV[1] do end {STORE}"
+    );
+    let server = Launch::eagledb()
+        .option("worker-threads", &THREADS.to_string())
+        .option("busy-reply-threshold", "600000")
+        .on_all_threads()
+        .start();
+    let [mut first, mut second, mut third, _] = clients(&server);
+    let code = format!(
+        "local t = {{}} redis.register_function('slow', function(_, ARGV) t.x = 1 {slow} end)"
+    );
+    load(&mut first, &code);
+
+    begin(&server, &mut first, &["FCALL", "slow", "1", "first", "600"]);
+    assert!(second.call(&["EVAL", &quick, "1", "second"]).int() >= 0);
+    let stored = second.call(&["GET", "last"]);
+    third.call(&["SUBSCRIBE", "go"]).assert_no_error();
+    let error = first.receive().unwrap().expect_error();
+    assert!(error.contains("a later TIME"), "{error}");
+    assert_eq!(second.call(&["GET", "last"]), stored);
+    third.call(&["UNSUBSCRIBE"]).assert_no_error();
+
+    // From now on, the other script waits for the function.
+    begin(&server, &mut first, &["FCALL", "slow", "1", "first", "0.3"]);
+    assert!(second.call(&["EVAL", &quick, "1", "second"]).int() >= 0);
+    assert!(first.receive().unwrap().int() >= 0);
+}

@@ -2,9 +2,10 @@
 
 use super::lock::names_patterns;
 use super::script::{ScriptHost, told, told_error};
-use super::{late_slots, nested, redirect, routing};
+use super::{late_slots, nested, redirect, routing, script_time};
 use crate::command::request::Request;
 use crate::command::request::context::Again;
+use crate::command::request::errors::CommandError;
 use crate::command::request::namespace as names;
 use crate::command::request::spec::{Categories, Flags, Scope};
 use crate::command::service::moves;
@@ -122,19 +123,21 @@ impl ScriptHost<'_, '_> {
             || keyless_read
             || entry.has(Flags::LOOKS_ANYWHERE)
             || entry.has(Flags::TOUCHES_ARBITRARY_KEYS);
-        let covered = if let Some(home) = names::locked(self.cx.session.namespace(), entry) {
-            self.extend(Some(home))
+        if self.script.has_variables
+            && entry.command.name == "time"
+            && self.cx.node.storage.late_functions.has(&self.script.name)
+        {
+            self.acquire(None)?;
+        } else if let Some(home) = names::locked(self.cx.session.namespace(), entry) {
+            self.extend(Some(home))?;
         } else if needs_all {
-            self.extend(None)
+            self.extend(None)?;
         } else if let Some(key) = call.only_key() {
-            self.extend(Some(key.slot()))
+            self.extend(Some(key.slot()))?;
         } else {
-            let slots = call.slots();
-            slots.into_iter().all(|slot| self.extend(Some(slot)))
-        };
-        if !covered {
-            let error = "ERR Another client holds a key that the script did not declare";
-            return self.give_up(Again::WithAll, error);
+            for slot in call.slots() {
+                self.extend(Some(slot))?;
+            }
         }
         let again = match moves::paused_slot(self.cx.node, call) {
             None => return Ok(()),
@@ -147,14 +150,41 @@ impl ScriptHost<'_, '_> {
 
     fn give_up(&mut self, again: Again, error: &'static str) -> Result<(), Refusal> {
         let error = self.cx.repeat_or_abort(again, error);
+        self.refuse(&error)
+    }
+
+    fn refuse(&self, error: &CommandError) -> Result<(), Refusal> {
         match self.cx.is_abandoned() {
             true => Err(Refusal::Stop),
-            false => told_error(&error),
+            false => told_error(error),
         }
     }
 
-    fn extend(&mut self, slot: Option<u16>) -> bool {
+    /// Locks a slot that the script uses, or all slots if it is `None`.
+    fn extend(&mut self, slot: Option<u16>) -> Result<(), Refusal> {
         nested::state(self.cx).used_slots.add(slot);
-        late_slots::extend(self.cx, slot, self.script.has_variables)
+        if slot.is_some_and(|slot| self.cx.view.covers(slot)) {
+            return Ok(());
+        }
+        self.acquire(slot)?;
+        let may_run_again = !self.script.has_variables && self.cx.session.may_repeat_request();
+        if may_run_again || !script_time::is_overtaken(self.cx, slot) {
+            return Ok(());
+        }
+        if self.script.has_variables {
+            self.cx.node.storage.late_functions.add(&self.script.name);
+        }
+        let error = self.cx.abort(CommandError::new(
+            "ERR A script with a later TIME may have used a key that this script did not declare",
+        ));
+        self.refuse(&error)
+    }
+
+    fn acquire(&mut self, slot: Option<u16>) -> Result<(), Refusal> {
+        if late_slots::extend(self.cx, slot, self.script.has_variables) {
+            return Ok(());
+        }
+        let error = "ERR Another client holds a key that the script did not declare";
+        self.give_up(Again::WithAll, error)
     }
 }

@@ -3,6 +3,9 @@
 //! That holds by itself for declared keys, which are locked before the script begins. But a script may call TIME first, and lock an
 //! undeclared slot later. Another script may have used that slot in between, with a later time. So a request that has called TIME records
 //! its time for the slots that its scripts have used. A script that locks a slot late, and finds a later time than its own, runs again.
+//!
+//! A script that cannot run again fails instead, and is undone. If it is a function with variables, its later calls lock all slots
+//! before they call TIME, so it fails only once.
 
 use crate::command::request::compound::Compound;
 use crate::command::request::context::Context;
