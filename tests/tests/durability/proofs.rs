@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
 use eagledb_tests::cluster::Cluster;
-use eagledb_tests::damage::{flip, flip_text};
+use eagledb_tests::damage::{flip, flip_text, reboot};
 use eagledb_tests::filling::{call, for_each, string, write_all};
 use eagledb_tests::replicas::{LONG, assert_same, digest, follow, wait_linked};
 use eagledb_tests::{Client, Launch, Server, admin, wait_until};
@@ -310,13 +310,48 @@ fn flushall_gives_a_damaged_cache_a_new_pool() {
         server.start();
         wait_info(&server, "no file has all writes");
         call(&mut server.client(), "DEL {a}1").expect_error();
-        call(&mut server.client(), "FLUSHALL").assert_ok();
+        let reply = call(&mut server.client(), "FLUSHALL");
+        assert_eq!(reply.error().is_none(), save.is_empty(), "{reply:?}");
         wait_info(&server, "pool_replaced:1");
         call(&mut server.client(), "SET new 1").assert_ok();
         server.kill9();
         server.start();
         assert_eq!(call(&mut server.client(), "DBSIZE").int(), 1);
         assert_eq!(call(&mut server.client(), "FCALL one 0").int(), 1);
+    }
+}
+
+#[test]
+fn no_key_returns_after_a_damaged_server_has_acknowledged_flushall() {
+    for (appendonly, is_power_cut) in [("no", true), ("yes", true), ("yes", false)] {
+        let launch = Launch::eagledb().option("save", "3600 1");
+        let mut server = launch.option("appendonly", appendonly).start();
+        write(&server);
+        call(&mut server.client(), "SAVE").assert_ok();
+        // No file gets this key, so the server cannot repair itself.
+        call(&mut server.client(), "DEBUG POPULATE 1").assert_ok();
+        call(&mut server.client(), "SET later 1").assert_ok();
+        server
+            .client()
+            .call(&["CONFIG", "SET", "save", ""])
+            .assert_ok();
+        damage(&mut server);
+        server.start();
+        wait_until("the decision", LONG, || {
+            server.log().contains("The damaged pool stays in use")
+        });
+        wait_until("FLUSHALL to succeed", LONG, || {
+            let reply =
+                Client::connect(server.port()).and_then(|mut it| it.try_call(&["FLUSHALL"]));
+            reply.is_ok_and(|reply| reply.error().is_none())
+        });
+        server.kill9();
+        if is_power_cut {
+            reboot(&pool_of(&server));
+        }
+        server.start();
+        assert_eq!(call(&mut server.client(), "DBSIZE").int(), 0);
+        call(&mut server.client(), "SET new 1").assert_ok();
     }
 }
 

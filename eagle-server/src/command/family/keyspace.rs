@@ -267,15 +267,36 @@ fn flushall(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     cx.node.files.saving.call_off();
     let saves = !cx.config.persistence.save.is_empty();
     let entries = search::drop_flushed(cx, 0..DATABASES_MAX as u8);
+    if cx.node.is_damaged() {
+        return after_flush_of_damaged(cx, args, entries);
+    }
     search::spread_after(cx, args.argv(), entries, |cx| {
-        if cx.node.is_damaged() {
-            // On a damaged pool, only record the time of the FLUSHALL. No memory is freed and no snapshot is saved, because the repair will
-            // replace the pool with an empty one.
-            *cx.node.repair().flushed_at.lock() = Some(Instant::now());
-            return cx.reply_ok();
-        }
         after_flush(cx, is_lazy, saves)
     })
+}
+
+/// The reply to FLUSHALL on a damaged pool. No memory is freed, because the repair will replace the pool with an empty one.
+///
+/// A damaged pool writes no snapshot and no base file, so the server's files may keep the keys until that repair. If there are such files,
+/// the client gets an error, and its OK only from the new pool.
+fn after_flush_of_damaged(cx: &mut Context<'_>, args: Args<'_>, entries: Vec<u8>) -> Outcome {
+    const UNCONFIRMED: &str = "TRYAGAIN The keys are removed from the damaged pool, but its files may still have them. The server now \
+                               replaces the pool. Repeat FLUSHALL until it replies OK";
+    // Keep the first time, so that repetitions do not delay the repair.
+    (cx.node.repair().flushed_at.lock()).get_or_insert_with(Instant::now);
+    let persistence = &cx.config.persistence;
+    let has_files = persistence.appendonly || !persistence.save.is_empty();
+    if !has_files || !cx.origin().is_client() {
+        return search::spread_after(cx, args.argv(), entries, |cx| cx.reply_ok());
+    }
+    let refuse = |cx: &mut Context<'_>| cx.fail_late(&CommandError::new(UNCONFIRMED));
+    match search::spread_after(cx, args.argv(), entries, refuse)? {
+        Flow::Later(spreading) => Ok(Flow::Later(Box::pin(async move {
+            spreading.await;
+            format!("-{UNCONFIRMED}\r\n").into_bytes()
+        }))),
+        flow => Ok(flow),
+    }
 }
 
 fn counts_as_lazy(cx: &Context<'_>, is_lazy: bool) -> bool {
