@@ -420,6 +420,24 @@ fn tools_manage_a_cluster_whose_default_user_has_a_namespace() {
 }
 
 #[test]
+fn tools_refuse_a_user_that_cannot_leave_its_namespace() {
+    let cluster = cluster();
+    let port = cluster.nodes[1].port().to_string();
+    for rules in ["+@all -flushall", "-@all +cluster +info"] {
+        for node in &cluster.nodes {
+            let line = format!("ACL SETUSER alice {rules}");
+            let words = Vec::from_iter(line.split(' '));
+            node.client().call(&words).assert_ok();
+        }
+        for command in ["status", "rebalance --yes"] {
+            let line = format!("cluster {command} -p {port} --user alice --pass secret");
+            let said = admin::run(&Vec::from_iter(line.split(' '))).failure();
+            assert!(said.contains("cannot leave its namespace shop"), "{said}");
+        }
+    }
+}
+
+#[test]
 fn a_cluster_with_replicas_is_created_although_its_default_user_has_a_namespace() {
     let launch = Launch::eagledb().option("user-namespaces", "default=shop");
     let nodes = crate::lost_data::cluster(launch, 1, 1);

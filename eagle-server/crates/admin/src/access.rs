@@ -161,7 +161,7 @@ impl Access {
     pub fn connect(&self, host: &str, port: u16) -> io::Result<Client> {
         let mut client = self.open(host, port)?;
         self.sign_in(&mut client)?;
-        client.leave_namespace()?;
+        client::leave_namespace(&mut client)?;
         Ok(client)
     }
 

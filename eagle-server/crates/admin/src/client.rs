@@ -1,5 +1,6 @@
 //! The blocking client, as administrative commands use it.
 
+use super::peer::{Info, text_of};
 use super::waiting;
 pub use eagle_cluster::outbound::BlockingClient as Client;
 use eagle_cluster::outbound::Dial;
@@ -19,6 +20,35 @@ pub fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
 /// A client whose waits end at Ctrl-C.
 pub fn over(stream: BlockingStream) -> io::Result<Client> {
     Client::over(stream, waiting::is_interrupted)
+}
+
+/// Makes the connection concern this node alone, also if its user has a namespace. Fails with `PermissionDenied` if the user cannot leave
+/// that namespace, because another node would then answer for this one.
+pub fn leave_namespace(client: &mut Client) -> io::Result<()> {
+    let is_forbidden =
+        |reply: &Reply| matches!(reply, Reply::Error(text) if text.starts_with(b"NOPERM"));
+    let left = client.request(&["CLIENT", "ROUTING", "REDIRECT"])?;
+    // Other products do not know the command, and have no namespaces.
+    if matches!(left, Reply::Error(_)) && !is_forbidden(&left) {
+        return Ok(());
+    }
+    let name = match client.request(&["CLIENT", "NAMESPACE"])? {
+        Reply::Bulk(name) => String::from_utf8_lossy(&name).into_owned(),
+        refusal if is_forbidden(&refusal) => {
+            let info = Info::of(text_of(&client.request(&["INFO", "cluster"])?));
+            info.text("cluster_namespace").to_owned()
+        }
+        _ => String::new(),
+    };
+    if name.is_empty() {
+        return Ok(());
+    }
+    Err(io::Error::new(
+        io::ErrorKind::PermissionDenied,
+        format!(
+            "this user has ACL restrictions, and so cannot leave its namespace {name}; give a --user without a namespace"
+        ),
+    ))
 }
 
 /// Waits for the next reply. Unlike [`Client::receive`], it also accepts a string of more than 512 MB, such as the DUMP of a large value.

@@ -99,7 +99,7 @@ impl<'a> Peer<'a> {
             client.set_timeout(TIMEOUT);
             let has_password = self.access.sign_in(&mut client)?;
             if self.is_node {
-                client.leave_namespace()?;
+                super::client::leave_namespace(&mut client)?;
             }
             if let Some(question) = self.cluster_question {
                 client.request(&["CLUSTER", question])?;
@@ -135,7 +135,7 @@ impl<'a> Peer<'a> {
     /// Leaves the user's namespace before the first CLUSTER command.
     fn prepare_for(&mut self, words: &[impl AsRef<[u8]>]) -> Result<(), Failure> {
         if !self.is_node && words[0].as_ref() == b"CLUSTER" {
-            self.with(Client::leave_namespace)?;
+            self.with(super::client::leave_namespace)?;
             self.is_node = true;
         }
         Ok(())

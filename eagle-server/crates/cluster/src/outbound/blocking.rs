@@ -80,11 +80,6 @@ impl BlockingClient {
         }
     }
 
-    /// Makes the connection concern this node alone, also if its user has a namespace. Other products refuse, and need nothing.
-    pub fn leave_namespace(&mut self) -> io::Result<()> {
-        self.request(&["CLIENT", "ROUTING", "REDIRECT"]).map(drop)
-    }
-
     /// Runs one command that returns a text.
     pub fn text(&mut self, words: &[&str]) -> io::Result<String> {
         match self.call(words)? {

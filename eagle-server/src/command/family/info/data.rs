@@ -318,6 +318,9 @@ pub(super) fn cluster(report: &mut Report, cx: &Context<'_>) {
     if cx.session.info.sees_single_server() {
         report.field("cluster_hidden", 1);
     }
+    if let Some(namespace) = cx.session.namespace().filter(|it| !it.name().is_empty()) {
+        report.field("cluster_namespace", namespace.name());
+    }
 }
 
 pub(super) fn keyspace(report: &mut Report, cx: &Context<'_>) {
