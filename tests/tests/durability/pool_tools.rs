@@ -170,6 +170,24 @@ fn salvage_warns_of_the_damaged_roots_of_a_killed_pool() {
 }
 
 #[test]
+fn salvage_warns_of_a_lost_database_beside_other_damage() {
+    let (mut server, pool) = filled();
+    let mut client = server.client();
+    call(&mut client, "SELECT 1").assert_ok();
+    call(&mut client, "SET balance is-one-hundred-and-one").assert_ok();
+    // The checksums of a clean shutdown stay valid through the kill.
+    assert!(server.stop().success());
+    server.start();
+    server.kill9();
+    flip_text(&pool, "balanceis-one-hundred-and-one");
+    let file = File::options().write(true).open(&pool).unwrap();
+    file.write_all_at(&[0; 8], ROOT_AT + 64).unwrap();
+    let report = salvage(&pool).0;
+    assert!(report.contains("lost: database 1"), "{report}");
+    assert!(report.contains("databases may be lost"), "{report}");
+}
+
+#[test]
 fn damage_of_one_superblock_loses_no_key() {
     let (mut server, pool) = filled();
     for is_killed in [false, true] {

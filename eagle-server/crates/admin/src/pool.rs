@@ -199,7 +199,13 @@ fn salvage(file: &Path, snapshot: &Path) -> ExitCode {
     match eagle_persist::salvage::write(&pool, snapshot, Format::whole(RDB_VERSION), is_position) {
         Ok(salvaged) => {
             let mut text = report(&pool, &salvaged, snapshot);
-            if salvaged.lost.is_empty() && has_other_faults(pool, file) {
+            // A check of the pool ends at the first damage, so it cannot show that the listed losses are the only ones.
+            if !salvaged.lost.is_empty() {
+                text.extend(
+                    b"If the server was killed, its list of databases has no checksum, and whole databases may be lost without a trace: \
+                      compare the number of keys.\n",
+                );
+            } else if has_other_faults(pool, file) {
                 text.extend(
                     b"But `eagledb pool check` finds faults. If the server was killed, keys may be lost without a trace: compare their number.\n",
                 );
