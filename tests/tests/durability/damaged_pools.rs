@@ -87,7 +87,8 @@ fn damaged_keys_fail_the_others_are_served_and_no_copy_is_made() {
     assert!(refusal.starts_with("MISCONF") && refusal.contains("damaged"));
     call(&mut client, "SAVE").expect_error();
     let (port, folder) = (server.port().to_string(), server.dir().join("backup"));
-    admin::run(&["backup", "--port", &port, folder.to_str().unwrap()]).failure();
+    let said = admin::run(&["backup", "--port", &port, folder.to_str().unwrap()]).failure();
+    assert!(said.contains("is damaged"), "{said}");
     watched.wait_finding("pool_damaged", "critical", false);
     assert_eq!(metric(watched.port(), "eagledb_pool_damaged_bytes"), 4096.0);
     let server = &mut watched.server;

@@ -196,8 +196,9 @@ impl Backup {
         let first_failure = Mutex::new(None);
         let fetch = |shard: &Shard, client: Option<Client>, draft: &mut (dyn Write + Send)| {
             let failed = |failure| {
-                first_failure.lock().get_or_insert(failure);
+                let mut first = first_failure.lock();
                 tally.is_cancelled.store(true, Relaxed);
+                first.get_or_insert_with(|| self.with_cause(failure, shard));
             };
             self.fetch(shard, client, draft, &tally)
                 .map_err(failed)
@@ -222,6 +223,19 @@ impl Backup {
             let failure = first_failure.into_inner();
             failure.unwrap_or_else(|| "a thread has failed".to_owned().into())
         })
+    }
+
+    /// Adds the cause to a failure, if the shard's pool is damaged. A server that meets damage during a snapshot can only close the
+    /// connection.
+    fn with_cause(&self, failure: Failure, shard: &Shard) -> Failure {
+        let pool = Peer::new(&shard.address, &self.access).section("pool");
+        match pool.is_ok_and(|pool| pool.number("pool_damaged_bytes") > 0) {
+            true => failure.and(format!(
+                "The pool of {} is damaged, so it makes no snapshot. `INFO health` there says what delays its repair.",
+                shard.address
+            )),
+            false => failure,
+        }
     }
 
     fn count_keys(&self, shards: &[Shard]) -> Result<u64, Failure> {
