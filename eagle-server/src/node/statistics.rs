@@ -4,12 +4,15 @@ use super::Node;
 use super::later_counts::LaterCounts;
 use super::measurements::Measurements;
 use super::series_counts::SeriesCounts;
+use eagle_cluster::NodeId;
 use eagle_metrics::health::Signs;
 use eagle_metrics::tap::Tap;
 use eagle_metrics::{
     Counter, DefragStats, ErrorStats, KeySizes, LatencyMonitor, Peak, Rates, SlotStats, Slowlog,
     Stats,
 };
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 
 pub struct Statistics {
@@ -39,6 +42,8 @@ pub struct Statistics {
     /// Microseconds spent on active expiry.
     pub expire_cycle_us: AtomicU64,
     pub measured: Measurements,
+    /// For each connected replica that is or was a node of the cluster: its node ID, by the ID of its connection.
+    pub replica_ids: Mutex<BTreeMap<u64, NodeId>>,
     pub later_counts: LaterCounts,
     pub series_counts: SeriesCounts,
 }
@@ -63,6 +68,7 @@ impl Statistics {
             used_peak: Default::default(),
             expire_cycle_us: Default::default(),
             measured: Default::default(),
+            replica_ids: Mutex::default(),
             later_counts: Default::default(),
             series_counts: Default::default(),
         }

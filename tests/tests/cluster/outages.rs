@@ -240,6 +240,59 @@ fn nodes_that_all_return_at_new_addresses_are_introduced_as_the_status_advises()
 }
 
 #[test]
+fn the_advised_takeover_has_the_login_and_avoids_a_replica_that_may_not_take_over() {
+    let mut nodes = crate::lost_data::cluster(Launch::eagledb(), 1, 2);
+    serve(&nodes[0], &["SET", "bar", "1"]);
+    for replica in &nodes[1..] {
+        wait_until("the write", LONG, || {
+            replica.client().call(&["DBSIZE"]) == Reply::Int(1)
+        });
+        serve(
+            replica,
+            &["ACL", "SETUSER", "ops", "on", ">secret", "+@all"],
+        );
+    }
+    nodes[0].kill9();
+    for (barred, other) in [(&nodes[1], &nodes[2]), (&nodes[2], &nodes[1])] {
+        serve(
+            other,
+            &["CONFIG", "SET", "cluster-replica-no-failover", "no"],
+        );
+        serve(
+            barred,
+            &["CONFIG", "SET", "cluster-replica-no-failover", "yes"],
+        );
+        wait_until("the flags to spread", LONG, || {
+            let listed = barred.client().call(&["CLUSTER", "NODES"]).text();
+            let flagged = listed.lines().filter(|line| line.contains("nofailover"));
+            flagged.map(|line| line.contains("myself")).eq([true])
+        });
+        let line = format!("cluster status -p {} --user ops -a secret", barred.port());
+        let said = admin::run(&Vec::from_iter(line.split(' '))).text;
+        let advice = format!("-p {} --user ops cluster failover takeover", other.port());
+        assert!(said.contains(&advice), "{said}");
+        assert!(said.contains("REDISCLI_AUTH"), "{said}");
+        assert!(!said.contains("-a secret"), "{said}");
+    }
+}
+
+#[test]
+fn a_forgotten_replica_is_not_reported_as_behind() {
+    let site = Site::three_nodes();
+    let (primary, replica) = (&site.nodes[0], &site.nodes[2]);
+    let id = replica.client().call(&["CLUSTER", "MYID"]).text();
+    // As after a power cut, its connections stay open.
+    replica.signal(Signal::STOP);
+    let is_reported = || health(primary).contains("has been silent");
+    wait_until("the replica to be behind", LONG, is_reported);
+    for node in &site.nodes[..2] {
+        serve(node, &["CLUSTER", "FORGET", &id]);
+    }
+    wait_until("the finding to end", LONG, || !is_reported());
+    assert_eq!(primary.client().info("connected_slaves"), "2");
+}
+
+#[test]
 fn a_takeover_in_place_of_that_successor_makes_it_keep_its_writes() {
     let mut site = Site::three_shards();
     site.keep_members();

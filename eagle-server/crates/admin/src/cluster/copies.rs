@@ -1,5 +1,6 @@
 //! For each shard that is down, lists the copies of its data, and the command that brings it back with the least loss.
 
+use crate::access::Access;
 use crate::overview::{Entry, Overview};
 use eagle_base::position::Order;
 use eagle_cluster::NodeFlags;
@@ -10,8 +11,14 @@ fn report_of(node: &Entry) -> Option<&Report> {
     node.answer.as_ref().ok()?.copy.as_ref()
 }
 
+/// Returns true for a replica with `cluster-replica-no-failover yes`.
+fn is_barred(node: &Entry) -> bool {
+    let flags = node.line.flags;
+    flags.contains(NodeFlags::REPLICA) && flags.contains(NodeFlags::NOFAILOVER)
+}
+
 /// Returns the lines of the report for one shard whose `primary` is not serving requests.
-pub(super) fn lines(overview: &Overview, primary: &Entry) -> Vec<String> {
+pub(super) fn lines(overview: &Overview, primary: &Entry, access: &Access) -> Vec<String> {
     let is_in_shard = |node: &&Entry| {
         node.line.id == primary.line.id || node.line.primary == Some(primary.line.id)
     };
@@ -30,7 +37,8 @@ pub(super) fn lines(overview: &Overview, primary: &Entry) -> Vec<String> {
         .filter_map(|node| Some((*node, report_of(node)?)));
     let copies = Vec::from_iter(copies.filter(|(_, report)| !report.is_unreadable()));
     let best = (copies.iter()).reduce(|best, next| {
-        if next.1.is_better_than(best.1) {
+        let wins_tie = is_barred(best.0) && !is_barred(next.0) && !best.1.is_better_than(next.1);
+        if wins_tie || next.1.is_better_than(best.1) {
             next
         } else {
             best
@@ -66,8 +74,9 @@ pub(super) fn lines(overview: &Overview, primary: &Entry) -> Vec<String> {
     let names = listed(&Vec::from_iter(silent.iter().map(|node| node.name.clone())));
     let (host, port) = best.name.rsplit_once(':').unwrap_or_default();
     let client = format!(
-        "redis-cli -h {} -p {port} cluster",
-        host.trim_matches(['[', ']'])
+        "redis-cli -h {} -p {port}{} cluster",
+        host.trim_matches(['[', ']']),
+        access.options_to_type()
     );
     let command = match best.line.id == primary.line.id {
         true => Vec::from_iter(
@@ -89,6 +98,15 @@ pub(super) fn lines(overview: &Overview, primary: &Entry) -> Vec<String> {
             offset => format!("It loses the writes after offset {offset}, if there are any. Only {names} can have them."),
         },
     ]);
+    if is_barred(best) {
+        lines.push(format!(
+            "{} has cluster-replica-no-failover, but no other node that answers has an equal copy.",
+            best.name
+        ));
+    }
+    if access.password().is_some() {
+        lines.push("redis-cli takes the password from the variable REDISCLI_AUTH.".to_owned());
+    }
     lines
 }
 

@@ -64,7 +64,7 @@ impl Status {
             table(&overview),
             lossless(&overview),
             (stopped.iter())
-                .flat_map(|primary| copies::lines(&overview, primary))
+                .flat_map(|primary| copies::lines(&overview, primary, &self.access))
                 .collect(),
             overview.losses(),
             hot_keys(&overview),

@@ -81,9 +81,32 @@ fn is_server(replica: &Replica) -> bool {
     replica.acknowledges && replica.offer.port != 0
 }
 
+/// Returns the connected replicas, without those that the cluster has forgotten. The connection of a replica that has lost power stays
+/// open until `repl-timeout`.
+fn unforgotten(node: &Node) -> Vec<Arc<Replica>> {
+    let mut replicas = node.replication.replicas.all();
+    let Some(topology) = node.cluster.as_ref().map(|cluster| cluster.topology()) else {
+        return replicas;
+    };
+    let nodes = || topology.nodes().map(|(_, other)| other);
+    let mut ids = node.stats.replica_ids.lock();
+    ids.retain(|client, _| replicas.iter().any(|it| it.client.id == *client));
+    replicas.retain(|replica| {
+        if let Some(id) = ids.get(&replica.client.id) {
+            return nodes().any(|other| other.id == *id);
+        }
+        let name = replica.name();
+        let mut own = nodes().filter(|other| other.primary == Some(topology.myself()));
+        let member = own.find(|other| cluster::address_of(other) == name);
+        ids.extend(member.map(|member| (replica.client.id, member.id)));
+        true
+    });
+    replicas
+}
+
 /// Returns the replicas that are online and have all data. It omits a replica to which some data could not be sent.
 pub(crate) fn complete_copies(node: &Node) -> Vec<Arc<Replica>> {
-    let mut replicas = node.replication.replicas.all();
+    let mut replicas = unforgotten(node);
     replicas.retain(|replica| {
         let lacks_nothing =
             (replica.account.as_ref()).is_none_or(|account| account.omissions().is_empty());
@@ -158,7 +181,7 @@ pub(super) fn behind(case: &Case<'_>) -> Option<Finding> {
 
 fn replicas_behind(case: &Case<'_>) -> Option<Finding> {
     let written = case.node.keyspace.ring_head();
-    let replicas = case.node.replication.replicas.all();
+    let replicas = unforgotten(case.node);
     let servers = replicas.iter().filter(|replica| is_server(replica));
     let behind = servers.filter_map(|replica| {
         let bytes = written.saturating_sub(replica.acked());
