@@ -186,3 +186,31 @@ fn a_promoted_replica_puts_its_own_clients_writes_into_its_files() {
     replica.start();
     assert_eq!(replica.client().call(&["GET", "early"]).text(), "1");
 }
+
+#[test]
+fn a_writable_replica_puts_its_own_clients_writes_into_its_files() {
+    let launch = Launch::eagledb().option("appendonly", "yes");
+    let launch = launch.option("repl-diskless-sync-delay", "0");
+    let primary = launch.clone().start();
+    let mut replica = launch.option("replica-read-only", "no").start();
+    follow(&replica, &primary);
+    let mut client = replica.client();
+    let is_at_rest = |client: &mut Client| {
+        let fields = ["aof_rewrite_scheduled", "aof_rewrite_in_progress"];
+        fields.iter().all(|field| client.info(field) == "0")
+    };
+    wait_until("the first base", PATIENCE, || is_at_rest(&mut client));
+    for key in ["first", "second"] {
+        let rewrites = client.info("aof_rewrites");
+        client.call(&["SET", key, "1"]).assert_ok();
+        wait_until("a rewrite", PATIENCE, || {
+            client.info("aof_rewrites") != rewrites && is_at_rest(&mut client)
+        });
+    }
+    let pool = replica.pool_path().unwrap();
+    replica.kill9();
+    reboot(&pool);
+    replica.start();
+    let found = replica.client().call(&["EXISTS", "first", "second"]);
+    assert_eq!(found.int(), 2);
+}

@@ -263,6 +263,10 @@ pub fn follow(node: &Arc<Node>) {
         u64::from(persistence.auto_aof_rewrite_percentage),
         persistence.auto_aof_rewrite_min_size,
     );
+    // The files record the primary's stream, which lacks the writes of a writable replica's own clients.
+    if percentage != 0 && node.replication.following.is_replica() {
+        log.schedule_for_unlogged_writes();
+    }
     if log.is_due(percentage, bytes_min, steady_s())
         && let Err(error) = in_background(node, &config)
     {

@@ -131,6 +131,8 @@ pub(super) struct Rewrite {
     pub has_switched: Option<bool>,
     /// How many syncs had failed before the cut.
     pub failed_syncs: u64,
+    /// Whether the files [lacked writes](AppendLog::lacks_writes) when it began. They still do if it fails.
+    pub adds_writes: bool,
 }
 
 /// Earlier rewrites.
@@ -141,6 +143,8 @@ pub struct Past {
     pub failures: u64,
     pub has_failed: bool,
     pub took_s: Option<u64>,
+    /// The end of the pause after the last rewrite; see [`AppendLog::schedule_for_unlogged_writes`].
+    pub(super) rests_until: Option<Instant>,
     /// After repeated failures: the last delay, and the time at which the current wait began.
     pub(super) delay: u64,
     pub(super) waits_since_s: Option<u64>,

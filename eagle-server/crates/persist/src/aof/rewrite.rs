@@ -30,6 +30,9 @@ const FAILURES_FREE: u64 = 3;
 /// The longest delay before a failed rewrite is retried, in minutes. The same number counts as seconds if only a successful rewrite lets
 /// the server accept or log writes again.
 const DELAY_MAX: u64 = 60;
+/// The pause before a rewrite for unlogged writes is so many times as long as the last rewrite took, and at least `REST_MIN`.
+const REST_FACTOR: u32 = 9;
+const REST_MIN: Duration = Duration::from_secs(1);
 
 /// The settings of a rewrite.
 #[derive(Clone, Debug)]
@@ -61,9 +64,9 @@ impl AppendLog {
             started: Instant::now(),
             has_switched: None,
             failed_syncs: state.failed_syncs,
+            adds_writes: self.has_unlogged_write.swap(false, Relaxed),
         });
         state.is_scheduled = false;
-        self.has_unlogged_write.store(false, Relaxed);
         state.past.rewrites += 1;
         Some(RewriteGuard {
             log: self.clone(),
@@ -79,6 +82,16 @@ impl AppendLog {
         state.is_scheduled = true;
         if by_hand {
             state.past.failures = 0;
+        }
+    }
+
+    /// Schedules a rewrite if the files [lack writes](AppendLog::lacks_writes), since only a new base can add those. Such rewrites take at
+    /// most a tenth of the time.
+    pub fn schedule_for_unlogged_writes(&self) {
+        if self.lacks_writes() {
+            let mut state = self.state.lock();
+            let has_rested = (state.past.rests_until).is_none_or(|at| at <= Instant::now());
+            state.is_scheduled |= has_rested && state.mode == Mode::On && state.rewrite.is_none();
         }
     }
 
@@ -316,7 +329,9 @@ impl RewriteGuard {
             return;
         };
         let past = &mut state.past;
-        past.took_s = Some(rewrite.started.elapsed().as_secs());
+        let took = rewrite.started.elapsed();
+        past.took_s = Some(took.as_secs());
+        past.rests_until = Some(Instant::now() + REST_MIN.max(took * REST_FACTOR));
         past.has_failed = !has_succeeded;
         if has_succeeded {
             past.failures = 0;
@@ -328,6 +343,7 @@ impl RewriteGuard {
             }
         } else {
             past.failures += 1;
+            (self.log.has_unlogged_write).fetch_or(rewrite.adds_writes, Relaxed);
             state.is_scheduled |= state.mode == Mode::First;
         }
         self.log.settle(&mut state);
