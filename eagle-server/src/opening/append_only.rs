@@ -3,14 +3,13 @@
 use crate::command::replay;
 use crate::node::Node;
 use eagle_base::config::Config;
-use eagle_core::pmem::{MediumKind, Summary};
+use eagle_core::pmem::MediumKind;
 use eagle_core::store::{Keyspace, OpenReport};
 use eagle_persist::aof::lost_end::{self, LostEnd};
 use eagle_persist::aof::newer::{self, Newer};
 use eagle_persist::aof::written::{Standing, is_altered, standing};
 use eagle_persist::aof::{AofPlace, FoundFiles, Part};
 use eagle_persist::disposal::{self, Kind};
-use eagle_persist::lineage;
 use eagle_persist::load::Marks;
 use eagle_persist::old_pool::Reason;
 use std::io;
@@ -119,24 +118,25 @@ impl Files {
     }
 
     /// Sets these files aside if the snapshot at `path` must be loaded in their place, and returns whether it did. Call it only if no
-    /// line says `appendonly yes`. `pool` is the pool unless it is a new one, and `previous` the pool that the
-    /// start has found.
+    /// line says `appendonly yes`. `pool` is the pool unless it is a new one. `is_brought` is true if the server has
+    /// known another file at that path.
     pub fn yield_to(
         &self,
         path: &Path,
         settings: &Config,
         pool: Option<&Keyspace>,
-        previous: Option<&Summary>,
+        is_brought: bool,
     ) -> Result<bool, String> {
         let FoundFiles {
             place, manifest, ..
         } = &self.found;
         let (snapshot, folder) = (path.display(), place.folder().display());
-        let is_held = |pool| matches!(standing(pool, place, manifest, false), Ok(Standing::Held));
-        let is_brought = previous.is_some_and(|pool| lineage::is_place(pool.left[0], path));
-        let newer = match pool.is_some_and(is_held) {
-            true => Newer::Snapshot,
-            false => newer::compare(place, manifest, path, is_brought).unwrap_or(Newer::Unknown),
+        let compare = |is_brought| newer::compare(place, manifest, path, is_brought);
+        let newer = match pool.and_then(|pool| standing(pool, place, manifest, false).ok()) {
+            Some(Standing::Held) => Newer::Snapshot,
+            // The operator has brought these files too.
+            Some(Standing::Foreign) => compare(false).unwrap_or(Newer::Unknown),
+            Some(Standing::Unknown) | None => compare(is_brought).unwrap_or(Newer::Unknown),
         };
         let reason = match newer {
             Newer::Files => return Ok(false),

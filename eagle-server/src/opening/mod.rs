@@ -106,13 +106,18 @@ pub fn open(config: &Live, repair: Option<Origin>) -> Result<Opened, String> {
     }
     let settle = || home.as_deref().map_or(Ok(()), old_pool::settle);
     settle()?;
-    let is_copied = repair.is_none() && unused_snapshot::is_copied_back(settings)?;
+    let is_copied = repair.is_none() && unused_snapshot::is_copied_back(settings);
     let kept_version = version::to_keep(settings, config.dialect().rdb_version);
     let previous = (home.as_deref()).and_then(|home| Previous::look(settings, home));
+    let chosen = home.as_deref().and_then(Chosen::of);
     let attempt = || {
         let summary = previous.as_ref().map(|it| &it.summary);
         let opened = open_at(settings, home.clone(), summary, repair.clone(), is_copied);
         let opened = opened.or_else(|error| settle().and(Err(error)))?;
+        // The pool may be a new one in the place of the old.
+        if let Some((chosen, Ok(pool))) = chosen.zip(home.as_ref().map(File::open)) {
+            chosen.apply(&pool);
+        }
         Ok(Opened {
             kept_version,
             ..opened
@@ -287,11 +292,12 @@ fn choose(
     let is_rival = |files: &&Files| {
         is_own == Some(false) || is_own.is_some() && is_new && files.are_of_redis_before(&path)
     };
+    let is_brought = is_copied || previous.is_some_and(|it| lineage::is_place(it.left[0], &path));
     if let Some(found) = files
         .as_ref()
         .filter(|_| settings.is_appendonly_implied)
         .filter(is_rival)
-        && found.yield_to(&path, settings, (!is_new).then_some(&keyspace), previous)?
+        && found.yield_to(&path, settings, (!is_new).then_some(&keyspace), is_brought)?
     {
         files = None;
     }
@@ -501,7 +507,7 @@ pub fn failure_note(node: &Node) -> FailureNote {
 fn log_opened(report: &OpenReport, took_ms: u128) {
     if let Some(aside) = report.quarantined.as_ref().filter(|_| report.was_copied) {
         tracing::warn!(
-            "The pool is a copy that was made while a server had it open, so its parts may be of different times; it \
+            "The pool is a copy that was made while a server had it open, or after a kill, so its parts may be of different times; it \
              was set aside as {} and an empty one created",
             aside.display()
         );

@@ -4,9 +4,9 @@
 use crate::command::{leftovers, saving};
 use eagle_base::config::Config;
 use eagle_core::pmem::Summary;
+use eagle_persist::aof::{AofPlace, newer};
 use eagle_persist::load::Marks;
-use eagle_persist::snapshot_stamp::{self, Fate};
-use eagle_persist::{disposal, lineage};
+use eagle_persist::{disposal, lineage, snapshot_stamp};
 use std::fs::File;
 use std::path::Path;
 
@@ -21,22 +21,12 @@ pub(super) fn is_own(path: &Path, marks: &Marks, previous: Option<&Summary>) -> 
     }
 }
 
-/// Whether an operator has replaced the pool's last snapshot by a copy of it. Fails if that is unclear, and decides what is loaded.
-pub(super) fn is_copied_back(settings: &Config) -> Result<bool, String> {
-    let (Some(pool), path) = (super::place::pool_file(settings), saving::file(settings)) else {
-        return Ok(false);
-    };
-    let prefers_log = settings.persistence.appendonly && !settings.is_appendonly_implied;
-    match snapshot_stamp::fate(&pool, &path) {
-        Fate::Copied => Ok(true),
-        Fate::Unclear if !prefers_log => Err(format!(
-            "{} has the bytes of the server's last snapshot, but was overwritten or touched since. To go back to that snapshot, copy it \
-             there again, and start the server before anything reads it. To keep the later writes, delete {}",
-            path.display(),
-            snapshot_stamp::path(&pool).display()
-        )),
-        Fate::Unchanged | Fate::Unclear => Ok(false),
-    }
+/// Whether an operator has replaced the pool's last snapshot by a copy, and has not copied the append-only files along with it.
+pub(super) fn is_copied_back(settings: &Config) -> bool {
+    let pool = super::place::pool_file(settings);
+    let stamped =
+        pool.and_then(|pool| snapshot_stamp::replaced_after(&pool, &saving::file(settings)));
+    stamped.is_some_and(|time| !newer::are_copied_after(&AofPlace::of(settings), time))
 }
 
 /// Renames the snapshot at `path` to `<path>.unused-N`.

@@ -167,7 +167,7 @@ fn wait_without(mut fault: impl FnMut() -> Option<String>) {
 
 /// Returns the names of the files in the node's directory that the node does not need.
 fn leftovers(node: &Server) -> Vec<String> {
-    const USED: &str = "redis.conf server.log eagle.pool eagle.pool.clocks dump.rdb dump.rdb.ancestry appendonlydir \
+    const USED: &str = "redis.conf server.log eagle.pool eagle.pool.clocks eagle.pool.snapshot dump.rdb dump.rdb.ancestry appendonlydir \
                         appendonly.aof.manifest nodes.conf nodes.conf.shared nodes.conf.edits nodes.conf.secret";
     let folder = node.dir().join("appendonlydir");
     let manifest = std::fs::read_to_string(folder.join("appendonly.aof.manifest"));

@@ -39,16 +39,13 @@ fn value_after_start(server: &mut Server) -> String {
     server.client().call(&["GET", "key"]).text()
 }
 
-/// Gives the snapshot an old access time, as if the server had written it long before the operator acts.
-const AGE: &str = "touch -a -d yesterday dump.rdb";
-
 #[test]
 fn a_copy_of_the_last_snapshot_is_loaded_each_time() {
     for preset in [Preset::None, Preset::Durable, Preset::Cache] {
         for way in ["cp $1/dump.rdb .", "cp $1/dump.rdb new && mv new dump.rdb"] {
             let (mut server, backup) = killed(preset);
             for _ in 0..2 {
-                shell(&server, &backup, &format!("{AGE} && {way}"));
+                shell(&server, &backup, way);
                 assert_eq!(value_after_start(&mut server), "saved", "{way}");
                 must_run(&mut server.client(), "SET key again");
                 server.kill9();
@@ -61,17 +58,49 @@ fn a_copy_of_the_last_snapshot_is_loaded_each_time() {
 }
 
 #[test]
-fn a_copy_is_loaded_after_a_power_cut_too() {
-    let (mut server, backup) = killed(Preset::None);
-    reboot(&server.dir().join("eagle.pool"));
-    shell(&server, &backup, &format!("{AGE} && cp $1/dump.rdb ."));
-    assert_eq!(value_after_start(&mut server), "saved");
+fn a_copy_is_loaded_after_a_power_cut_and_without_a_pool() {
+    for (has_pool, is_last) in [(true, true), (false, true), (false, false)] {
+        let (mut server, backup) = killed(Preset::None);
+        if !is_last {
+            server.start();
+            must_run(&mut server.client(), "SAVE");
+            server.kill9();
+        }
+        match has_pool {
+            true => reboot(&server.dir().join("eagle.pool")),
+            false => fs::remove_file(server.dir().join("eagle.pool")).unwrap(),
+        }
+        shell(
+            &server,
+            &backup,
+            "cp $1/dump.rdb . && cat dump.rdb >/dev/null",
+        );
+        assert_eq!(value_after_start(&mut server), "saved");
+    }
+}
+
+#[test]
+fn of_a_restored_snapshot_and_its_log_the_log_is_loaded() {
+    for copy in ["cp -a", "cp -r"] {
+        let (mut server, backup) = killed(Preset::None);
+        shell(&server, &backup, "cp -a dump.rdb appendonlydir $1");
+        server.start();
+        must_run(&mut server.client(), "SET key mistake");
+        assert!(server.stop().success());
+        shell(&server, &backup, &format!("{copy} $1/* ."));
+        assert_eq!(value_after_start(&mut server), "later", "{copy}");
+    }
 }
 
 #[test]
 fn other_chores_keep_the_later_writes() {
     for chore in [
-        "touch dump.rdb",
+        "touch dump.rdb && cat dump.rdb >/dev/null",
+        "touch -m dump.rdb",
+        "gzip dump.rdb && gunzip dump.rdb",
+        "cp -p dump.rdb new && mv new dump.rdb",
+        "tar cf $1/all.tar dump.rdb appendonlydir && tar xf $1/all.tar",
+        "cp -r dump.rdb appendonlydir $1 && rm -r appendonlydir && cp -r $1/* .",
         "find . -type f -exec touch {} + && cat dump.rdb >/dev/null",
         "chmod 600 dump.rdb && chown -R $(id -u) .",
         "ln dump.rdb link && mv dump.rdb away && mv away dump.rdb",
@@ -84,30 +113,9 @@ fn other_chores_keep_the_later_writes() {
         server.start();
         drop(server.client().try_call(&["SHUTDOWN", "NOSAVE"]));
         assert!(server.wait_exit().success());
-        shell(&server, &backup, &format!("{AGE} && {chore}"));
+        shell(&server, &backup, chore);
         assert_eq!(value_after_start(&mut server), "later", "{chore}");
     }
-}
-
-#[test]
-fn a_start_refuses_to_guess_between_a_copy_and_a_touch() {
-    const UNCLEAR: &str = "cp $1/dump.rdb . && touch -a -d tomorrow dump.rdb";
-    let (mut server, backup) = killed(Preset::None);
-    shell(&server, &backup, UNCLEAR);
-    server.spawn();
-    assert!(server.wait_ready_or_end().is_err());
-    let log = server.log_since_start();
-    let stamp = log
-        .split_once("To keep the later writes, delete ")
-        .unwrap()
-        .1;
-    fs::remove_file(server.dir().join(stamp.lines().next().unwrap())).unwrap();
-    assert_eq!(value_after_start(&mut server), "later");
-
-    // After an ordinary shutdown there is nothing to choose.
-    assert!(server.stop().success());
-    shell(&server, &backup, &format!("cp dump.rdb $1 && {UNCLEAR}"));
-    assert_eq!(value_after_start(&mut server), "later");
 }
 
 #[test]

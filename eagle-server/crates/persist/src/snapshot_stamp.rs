@@ -1,31 +1,28 @@
-//! Tells the pool's last snapshot from a copy of it that an operator has put in its place, in order to go back to it.
+//! Tells the pool's last snapshot from a copy that an operator has put in its place, in order to go back to it.
 //!
-//! The two files have the same bytes. So the server keeps a *stamp* beside its pool, `<pool>.snapshot`, which identifies the original file.
-//! The stamp's own modification time is that of the snapshot.
+//! The two files may have the same bytes. So the server keeps a *stamp* beside its pool, `<pool>.snapshot`, which describes the original
+//! file. A mistake would load old data in place of new ones, so a file counts as a copy only if both of these hold:
 //!
-//! A copy of the whole directory replaces the snapshot too, but its pool must be served. So a stamp counts only while it and the pool are
-//! the original files. Without a valid stamp, the snapshot counts as the original.
+//! - It has another modification time. Tools that pack or move a file keep that time.
+//! - It is another file, or was written anew, which `touch` does not do. To notice that, the server allocates a few blocks behind the end of
+//!   the original. They are freed when the file is overwritten.
+//!
+//! A copy of the whole directory replaces the snapshot too, but its pool must be served. So a stamp counts only while it, the pool and the
+//! snapshot's directory are the originals. The stamp's own modification time is that of the snapshot, so a copy of the stamp differs too.
 
+use crate::lineage::is_written_here;
 use crate::load::fingerprint;
+use rustix::fs::{FallocateFlags, fallocate};
 use std::fs::{self, File, Metadata};
 use std::io::{self, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// What has happened to the snapshot file since it was stamped.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
-    /// Nothing, or nothing that the stamp can show.
-    Unchanged,
-    /// A copy with the same bytes has replaced it.
-    Copied,
-    /// It was either overwritten with the same bytes or touched. A later read has wiped out the difference.
-    Unclear,
-}
+/// The bytes that are allocated behind the end of a snapshot. A file system's own records of a file take less.
+const TAIL_BYTES: u64 = 32 << 10;
 
-/// The path of the stamp of `pool`.
-pub fn path(pool: &Path) -> PathBuf {
+fn path(pool: &Path) -> PathBuf {
     pool.with_added_extension("snapshot")
 }
 
@@ -39,22 +36,46 @@ fn modified(file: &Metadata) -> String {
     format!("{}.{:09}", file.mtime(), file.mtime_nsec())
 }
 
+fn has_tail(file: &Metadata) -> bool {
+    file.blocks() * 512 >= file.len() + TAIL_BYTES
+}
+
 /// The first word of a stamp, which must match for the stamp to count.
-fn validity(pool: &Path, stamp: &Metadata, snapshot: &mut File) -> io::Result<String> {
-    let (pool, content) = (pool.metadata()?, hex::encode(fingerprint(snapshot)?));
-    Ok([identity(&pool), identity(stamp), modified(stamp), content].join("/"))
+fn validity(stamp: &Metadata, snapshot: &Path) -> io::Result<String> {
+    let folder = snapshot.with_file_name(".").metadata()?;
+    Ok([identity(stamp), modified(stamp), identity(&folder)].join("/"))
+}
+
+/// Allocates the tail, unless the file also has other names, as in a store of backups.
+fn add_tail(snapshot: &Path) -> io::Result<()> {
+    let found = snapshot.symlink_metadata()?;
+    if has_tail(&found) || !found.is_file() || found.nlink() > 1 {
+        return Ok(());
+    }
+    let file = File::options().write(true).open(snapshot)?;
+    // Allocating changes the time. So first find out whether this process may set it.
+    file.set_modified(found.modified()?)?;
+    let allocated = fallocate(&file, FallocateFlags::KEEP_SIZE, found.len(), TAIL_BYTES);
+    file.set_modified(found.modified()?).and(Ok(allocated?))
 }
 
 /// Stamps the file at `snapshot`, which `pool` has written or loaded.
 pub fn note(pool: &Path, snapshot: &Path) -> io::Result<()> {
     forget(pool);
-    let mut snapshot = File::open(snapshot)?;
-    let found = snapshot.metadata()?;
-    let mut stamp = File::create_new(path(pool))?;
+    let is_tailed = add_tail(snapshot).is_ok();
+    let mut file = File::open(snapshot)?;
+    let found = file.metadata()?;
+    let mut stamp = (File::options().write(true).create_new(true).mode(0o600)).open(path(pool))?;
     stamp.set_modified(found.modified()?)?;
-    let validity = validity(pool, &stamp.metadata()?, &mut snapshot)?;
-    let (file, time) = (identity(&found), modified(&found));
-    stamp.write_all(format!("{validity} {file} {time}\n").as_bytes())?;
+    let words = [
+        validity(&stamp.metadata()?, snapshot)?,
+        identity(&pool.metadata()?),
+        hex::encode(fingerprint(&mut file)?),
+        identity(&found),
+        modified(&found),
+        (is_tailed && has_tail(&found)).to_string(),
+    ];
+    stamp.write_all(format!("{}\n", words.join(" ")).as_bytes())?;
     stamp.set_modified(found.modified()?)
 }
 
@@ -63,31 +84,34 @@ pub fn forget(pool: &Path) {
     let _ = fs::remove_file(path(pool));
 }
 
-/// Compares the file at `snapshot` with the stamp. Call it before anything else reads that file, because a read changes its access time.
-pub fn fate(pool: &Path, snapshot: &Path) -> Fate {
-    compare(pool, snapshot).unwrap_or(Fate::Unchanged)
+/// If a copy has replaced the stamped file at `snapshot`, returns when the stamp was made. If the pool is gone, a copy of any other snapshot
+/// counts too.
+pub fn replaced_after(pool: &Path, snapshot: &Path) -> Option<SystemTime> {
+    let stamp = path(pool).metadata().ok()?;
+    let made = Duration::new(stamp.ctime().try_into().ok()?, stamp.ctime_nsec() as u32);
+    compare(pool, snapshot).ok()?.then_some(UNIX_EPOCH + made)
 }
 
-fn compare(pool: &Path, snapshot: &Path) -> io::Result<Fate> {
-    let (found, stamp) = (snapshot.metadata()?, path(pool));
-    let text = fs::read_to_string(&stamp)?;
-    let [valid, file, time] = Vec::from_iter(text.split_whitespace())[..] else {
-        return Ok(Fate::Unchanged);
+fn compare(pool: &Path, snapshot: &Path) -> io::Result<bool> {
+    let (mut file, stamp) = (File::open(snapshot)?, path(pool));
+    let (found, text) = (file.metadata()?, fs::read_to_string(&stamp)?);
+    let words = Vec::from_iter(text.split_whitespace());
+    let [valid, of_pool, content, original, time, had_tail] = words[..] else {
+        return Ok(false);
     };
-    if valid != validity(pool, &stamp.metadata()?, &mut File::open(snapshot)?)? {
-        return Ok(Fate::Unchanged);
+    let has_pool = pool.try_exists()?;
+    if valid != validity(&stamp.metadata()?, snapshot)?
+        || has_pool && of_pool != identity(&pool.metadata()?)
+    {
+        return Ok(false);
     }
-    let (read, written) = (found.accessed()?, found.modified()?);
-    // touch(1) sets all three times of a file to the same instant. A write leaves the access time as it was.
-    let is_touched = read == written
-        && (found.mtime(), found.mtime_nsec()) == (found.ctime(), found.ctime_nsec());
-    Ok(if file != identity(&found) {
-        Fate::Copied
-    } else if time == modified(&found) || is_touched {
-        Fate::Unchanged
-    } else if read < written {
-        Fate::Copied
-    } else {
-        Fate::Unclear
-    })
+    if content != hex::encode(fingerprint(&mut file)?) {
+        // The server may have ended between a snapshot and its stamp.
+        return Ok(!has_pool && !is_written_here(&file, snapshot)?);
+    }
+    // tar(1) keeps only whole seconds.
+    let is_same_second =
+        found.mtime_nsec() == 0 && time.starts_with(&format!("{}.", found.mtime()));
+    let has_own_time = time != modified(&found) && !is_same_second;
+    Ok(has_own_time && (original != identity(&found) || had_tail == "true" && !has_tail(&found)))
 }

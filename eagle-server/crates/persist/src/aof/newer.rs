@@ -70,6 +70,24 @@ pub fn include(place: &AofPlace, manifest: &Manifest, fingerprint: &[u8; 16]) ->
     beside == Some(hex::encode(fingerprint))
 }
 
+/// Whether somebody has copied append-only files to `place` after `time`, as new files or over the old ones.
+pub fn are_copied_after(place: &AofPlace, time: SystemTime) -> bool {
+    /// The server writes a manifest as soon as it has created its file.
+    const WRITING_MAX: Duration = Duration::from_millis(100);
+    let is_copy = || {
+        let (found, manifest) = (
+            place.manifest().metadata().ok()?,
+            Manifest::read(place).ok()??,
+        );
+        let written = found.modified().ok().filter(|written| *written > time)?;
+        let is_overwritten = found
+            .created()
+            .is_ok_and(|born| written > born + WRITING_MAX);
+        Some(is_overwritten || !Base::read(place, &manifest).ok()??.is_original)
+    };
+    is_copy().unwrap_or(false)
+}
+
 /// Whether an EagleDB server has written the base of the files.
 pub fn are_of_eagledb(place: &AofPlace, manifest: &Manifest) -> bool {
     Base::read(place, manifest).is_ok_and(|base| base.is_some_and(|base| base.marks.pool.is_some()))
