@@ -45,6 +45,8 @@ pub(crate) struct AncestryFile {
     pub has_failed: bool,
     /// The offset that a replica with a reloaded pool must reach to have all writes that its primary had when the link came up.
     pub caught_up_at: Option<u64>,
+    /// The pool's file is not the one that the ancestry file describes, although it has that pool's ID. It may be an old copy.
+    pub is_pool_copied: bool,
 }
 
 impl Replication {

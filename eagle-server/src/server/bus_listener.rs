@@ -94,7 +94,11 @@ impl cluster::Listener for ClientsOf {
                 true => node.keyspace.ring_head(),
                 false => 0,
             },
-            data_age_ms: link.and_then(|link| link.data_age_ms(steady_ms())),
+            data_age_ms: link.and_then(|link| {
+                // A cache may take over even without a copy, since an empty cache is better than none.
+                let is_spare = command::follow::drops_old_copy(&node);
+                (link.data_age_ms(steady_ms())).or(is_spare.then_some(u64::MAX))
+            }),
             is_still,
         }
     }

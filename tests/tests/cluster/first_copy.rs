@@ -42,11 +42,14 @@ fn a_new_replica_refuses_reads_until_it_has_a_copy() {
         replica.start();
         assert_refuses(&mut replica.client());
         let_synchronise(&primary, &replica);
-        // An old copy is served, also after a restart.
+        // An old copy is served, also after a restart. Only a cache's copy counts as outdated then.
         primary.kill9();
         replica.kill9();
         replica.start();
-        assert_eq!(run(&mut replica.client(), "GET bar").text(), "1");
+        match preset {
+            Preset::Cache => assert_refuses(&mut replica.client()),
+            _ => assert_eq!(run(&mut replica.client(), "GET bar").text(), "1"),
+        }
     }
 }
 

@@ -731,3 +731,32 @@ fn random_failures_of_a_shard_lose_no_key_in_silence() {
         }
     }
 }
+
+#[test]
+fn a_primary_keeps_its_writes_from_a_successor_that_was_restored_from_an_old_copy() {
+    let mut nodes = crate::lossless::shard_with_witness("yes");
+    let backup = tempfile::tempdir().unwrap();
+    let copy = |from: &std::path::Path, to: &std::path::Path| {
+        let paths = [from.join("."), to.to_owned()].map(|it| it.display().to_string());
+        let words = ["-a", "--remove-destination", &paths[0], &paths[1]];
+        eagledb_tests::tool::run("cp", &words, "", LONG).success();
+    };
+    let is_synchronous =
+        |nodes: &[Server]| nodes.iter().all(|it| crate::lossless::has_record(it, 2));
+    write(&nodes[PRIMARY], "old");
+    assert!(nodes[REPLICA].stop().success());
+    copy(nodes[REPLICA].dir(), backup.path());
+    nodes[REPLICA].start();
+    write(&nodes[PRIMARY], "precious");
+    wait_until("the replica to count", LONG, || is_synchronous(&nodes));
+    nodes[..2].iter_mut().for_each(Server::kill9);
+    copy(backup.path(), nodes[REPLICA].dir());
+    nodes[REPLICA].start();
+    wait_until("the election", LONG, || {
+        let mut client = nodes[REPLICA].client();
+        let _ = client.call(&["CLUSTER", "FAILOVER", "FORCE"]);
+        client.info("role") == "master"
+    });
+    nodes[PRIMARY].start();
+    wait_until("the copy", LONG, || has_kept(&nodes[PRIMARY], "precious"));
+}

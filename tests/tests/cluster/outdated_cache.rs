@@ -52,6 +52,8 @@ fn a_replica_that_is_promoted_by_hand_drops_its_keys_only_if_it_was_down() {
     for was_down in [true, false] {
         let [mut primary, mut replica] = pair(cache(), cache());
         fail(&mut primary, &mut replica, was_down);
+        let before = replica.client().call(&["GET", "bar"]);
+        assert_eq!(before.error().is_some(), was_down);
         let replies = replica.client().pipeline(&[
             vec!["REPLICAOF", "NO", "ONE"],
             vec!["SET", "new", "1"],
@@ -165,4 +167,37 @@ fn a_replica_that_was_cut_off_from_all_nodes_drops_its_keys_unless_it_has_heard_
         let value = served(&cluster.nodes[3], &["GET", "bar"]);
         assert_eq!(value.is_nil(), !is_primary_back);
     }
+}
+
+#[test]
+fn a_former_primary_takes_over_again_before_it_has_a_new_copy() {
+    let mut cluster = cluster_with_replica();
+    serve(
+        &cluster.nodes[3],
+        &["ACL", "SETUSER", "default", "-psync", "-sync"],
+    );
+    serve(&cluster.nodes[3], &["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    wait_until("the primary to give way", LONG, || {
+        cluster.nodes[0].client().info("role") == "slave"
+    });
+    serve(&cluster.nodes[3], &["DEL", "bar"]);
+    cluster.wait_agreed();
+    cluster = cluster.detecting_failures();
+    cluster.nodes[3].kill9();
+    wait_until("the election", LONG, || {
+        cluster.nodes[0].client().info("role") == "master"
+    });
+    assert!(served(&cluster.nodes[0], &["GET", "bar"]).is_nil());
+}
+
+#[test]
+fn a_replica_that_has_lost_its_copy_takes_over() {
+    let mut cluster = cluster_with_replica().detecting_failures();
+    cluster.nodes[0].kill9();
+    crate::lost_data::cut_power(&mut cluster.nodes[3]);
+    cluster.nodes[3].start();
+    wait_until("the election", LONG, || {
+        cluster.nodes[3].client().info("role") == "master"
+    });
+    assert!(served(&cluster.nodes[3], &["GET", "bar"]).is_nil());
 }

@@ -195,6 +195,11 @@ impl Link {
         steady_s().saturating_sub(until_s) > limit_s
     }
 
+    /// Whether this node has restarted and has not reached its primary since, or is about to get a new copy.
+    pub(crate) fn has_unknown_age(&self) -> bool {
+        self.copied_until_s() <= UNKNOWN_S
+    }
+
     pub(crate) fn note_primary_offset(&self, offset: u64) {
         self.primary_offset.store(offset, Relaxed);
     }

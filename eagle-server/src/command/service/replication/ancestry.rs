@@ -20,6 +20,7 @@ use eagle_persist::aof::offset;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
+use std::time::UNIX_EPOCH;
 use xxhash_rust::xxh3::xxh3_128;
 
 const EXTENSION: &str = "ancestry";
@@ -68,13 +69,26 @@ pub(crate) fn restore(node: &Node) {
             tracing::warn!("{path} cannot be read, so any primary may have lost data");
         }
     }
-    own.is_reloaded |= std::mem::replace(&mut own.pool, pool) != pool;
+    // The ancestry names the pool by its ID and by the creation time of its file. Release 0.6.0 has left that time out.
+    let file = (node.storage.opened.0.path.as_ref()).filter(|_| !is_in_shared_memory(node));
+    let born = file.and_then(|path| path.metadata().ok()?.created().ok());
+    let born = born.and_then(|born| born.duration_since(UNIX_EPOCH).ok());
+    let named = pool ^ u128::from(born.unwrap_or_default().as_nanos() as u64);
+    let before = std::mem::replace(&mut own.pool, named);
+    let is_other = before != named && before != pool;
+    own.is_reloaded |= is_other;
     node.replication.history.learn(&own.position);
     *node.replication.ancestry() = AncestryFile {
         own,
         saved,
+        is_pool_copied: is_other && before >> u64::BITS == pool >> u64::BITS,
         ..AncestryFile::default()
     };
+}
+
+/// Such a pool gets a new file at each start.
+fn is_in_shared_memory(node: &Node) -> bool {
+    crate::opening::wants_shm(&node.config.load())
 }
 
 /// Returns the reason for this replica's promotion: an ordinary failover, a lossless one, or one after a loss of data. The reason is
@@ -84,10 +98,14 @@ pub(super) fn cause_of_promotion(node: &Node) -> Cause {
     node.replication.ancestry().caught_up_at = None;
     let cluster = node.cluster.as_ref();
     let by_rules = cluster.and_then(|cluster| cluster.look(ClusterState::promotion_cause));
-    by_rules.unwrap_or(match own(node).is_reloaded {
-        true => Cause::Loss,
-        false => Cause::Failover,
-    })
+    // The rules of lossless failover trust a pool, but an old copy of one lacks writes.
+    let is_doubtful = node.replication.ancestry().is_pool_copied && own(node).is_reloaded;
+    by_rules
+        .filter(|_| !is_doubtful)
+        .unwrap_or(match own(node).is_reloaded {
+            true => Cause::Loss,
+            false => Cause::Failover,
+        })
 }
 
 /// Stops treating this replica as one that has lost data, if it has caught up with its primary. A link that is up does not prove that: a

@@ -5,6 +5,7 @@ mod outdated;
 mod own_keys;
 mod role;
 
+pub(crate) use outdated::drops_old_copy;
 pub(in crate::command) use outdated::is_outdated_replica;
 pub(super) use outdated::{drop_keys, look_at_copy};
 pub use own_keys::expire_own;

@@ -22,11 +22,20 @@ pub(super) fn is_found(node: &Node, link: &Link, cause: Cause) -> bool {
     };
     // A primary without writes is silent for a ping period.
     let limit_s = failover_s + u64::from(config.replication.repl_ping_replica_period);
-    is_preset_cache(&config)
-        && config.replication.replica_drop_outdated_cache
+    drops_old_copy(node)
         && cause != Cause::Lossless
-        && (link.is_up() || link.has_old_copy())
+        && (has_copy(link) || node.cluster.is_some() && !link.leaves_cluster())
         && (link.is_older_than(limit_s) || link.is_primary_beyond(node.keyspace.ring_head()))
+}
+
+fn has_copy(link: &Link) -> bool {
+    link.is_up() || link.has_old_copy()
+}
+
+/// Whether this node is a cache that deletes its keys if it takes over with an outdated copy.
+pub(crate) fn drops_old_copy(node: &Node) -> bool {
+    let config = node.config.load();
+    is_preset_cache(&config) && config.replication.replica_drop_outdated_cache
 }
 
 /// Notes the primary's offset from the cluster bus, and updates the hint for [`is_outdated_replica`]. Call it periodically.
@@ -45,16 +54,22 @@ pub(in crate::command) fn look_at_copy(node: &Node) {
     }
 }
 
-/// Whether this node is a replica in a cluster, and would delete its keys if it were elected.
+/// Whether this node is a replica that would delete its keys if it were promoted. Outside a cluster, that counts only after a restart and
+/// during a full synchronisation, because `replica-serve-stale-data` decides on the other cases.
 pub(in crate::command) fn is_outdated_replica(node: &Node) -> bool {
     node.replication.seems_outdated.load(Relaxed) && has_outdated_copy(node)
 }
 
 fn has_outdated_copy(node: &Node) -> bool {
-    (node.cluster.as_ref()).is_some_and(|cluster| !cluster.gate().is_on())
-        && (node.replication.following.link())
-            // A replica that still receives the stream is only a moment behind.
-            .is_some_and(|it| it.is_older_than(1) && is_found(node, &it, Cause::Failover))
+    let Some(link) = node.replication.following.link() else {
+        return false;
+    };
+    let counts = match &node.cluster {
+        // A replica that still receives the stream is only a moment behind.
+        Some(cluster) => !cluster.gate().is_on() && link.is_older_than(1),
+        None => link.has_unknown_age(),
+    };
+    counts && has_copy(&link) && is_found(node, &link, Cause::Failover)
 }
 
 /// Deletes the keys if this node was promoted with an outdated copy. Call it without any slot locked.

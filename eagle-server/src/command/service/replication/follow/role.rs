@@ -181,6 +181,7 @@ pub fn start(node: &Node) {
 /// Lets a replica serve the keys that it has found at startup. They count as an old copy, unless its primary turns out to be a stranger.
 pub(crate) fn note_loaded(node: &Node) {
     if !node.keyspace.is_empty() {
+        outdated::look_at_copy(node);
         node.replication.doubt.end(Doubt::NoCopy);
     }
 }
