@@ -20,11 +20,21 @@ use std::io;
 /// Directives that depend on the node's role in the cluster, and are not restored.
 const OF_ROLE: [&[u8]; 2] = [b"replicaof", b"slaveof"];
 
+/// Defaults that a release has replaced by safer ones. After an upgrade they are not restored, since they were most likely never chosen.
+const FORMER_DEFAULTS: [(&str, &str); 5] = [
+    ("appendonly", "no"),
+    ("appendfsync", "everysec"),
+    ("cluster-lossless", "no"),
+    ("cluster-bus-secret", ""),
+    ("masterauth", ""),
+];
+
 /// Values by their names.
 type Named = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// The settings and users of one node. The values include passwords, and are never shown.
 pub struct Carried {
+    version: String,
     settings: Named,
     /// The rules of each user, and of each role as `role NAME`.
     users: Named,
@@ -36,6 +46,7 @@ impl Carried {
             failure.and("A restart might lose them. --from-files skips this check.")
         };
         Ok(Carried {
+            version: version(node)?,
             settings: settings(node).map_err(skip)?,
             users: users(node).map_err(skip)?,
         })
@@ -55,7 +66,7 @@ impl Carried {
         }
         if settings.iter().any(|name| name == "cluster-bus-secret") {
             warn(&format!(
-                "{} starts with another `cluster-bus-secret`, which a preset may derive from the password. After its next restart, \
+                "{} starts with another `cluster-bus-secret`, which it may derive from the password. After its next restart, \
                  the other nodes would shut it out. Save the present secret, or restart all nodes at once.",
                 node.address
             ));
@@ -65,11 +76,19 @@ impl Carried {
 
     fn put_back_settings(&self, node: &mut Peer<'_>) -> Result<Vec<String>, Failure> {
         let (mut done, mut fixed, mut refused) = (Vec::new(), Vec::new(), Vec::new());
+        let is_upgraded = version(node)? != self.version;
         // One setting may depend on another, so those that were refused get a second try.
         for is_last in [false, true] {
             let mut present = settings(node)?;
             for name in shared(node, Kind::Setting)? {
                 present.remove(&name);
+            }
+            for (name, default) in
+                FORMER_DEFAULTS.map(|(name, it)| (name.as_bytes(), it.as_bytes()))
+            {
+                if is_upgraded && self.settings.get(name).is_some_and(|it| it == default) {
+                    present.remove(name);
+                }
             }
             let differs = |(name, value): &(&Vec<u8>, &Vec<u8>)| {
                 !OF_ROLE.contains(&&name[..]) && present.get(*name).is_some_and(|now| now != *value)
@@ -232,6 +251,10 @@ pub fn set_portable(
         }
     }
     Ok(refused)
+}
+
+fn version(node: &mut Peer<'_>) -> Result<String, Failure> {
+    Ok(node.info()?.product().1.to_owned())
 }
 
 fn settings(node: &mut Peer<'_>) -> Result<Named, Failure> {
