@@ -44,8 +44,8 @@ pub(crate) use service::replication::{ancestry, fsync_claim, kept_copy, lost_dat
 pub use service::replication::{follow, primary as replication};
 pub use service::{append_log, ending, evict, headroom, health, key_sizes, pool_file};
 pub(crate) use service::{
-    foreign_keys, foreign_nodes, leftovers, lossless_settings, own_files, replacement, search,
-    sentinel, sharing, standby, step_down, unclean_pool,
+    default_password, foreign_keys, foreign_nodes, leftovers, lossless_settings, own_files,
+    replacement, search, sentinel, sharing, standby, step_down, unclean_pool,
 };
 pub use service::{moves, saving};
 pub use source::{SOURCES, replay};

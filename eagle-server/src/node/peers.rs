@@ -62,6 +62,8 @@ pub(crate) struct BusSecrets {
     pub keyring: eagle_cluster::sharing::Keyring,
     /// The configuration or CONFIG SET has named `cluster-bus-secret`.
     pub is_named: bool,
+    /// The messages that this node had published on the bus when it last left a cluster.
+    pub published_before: u64,
     /// Why the file of the secrets is outdated.
     pub store_error: Option<String>,
 }

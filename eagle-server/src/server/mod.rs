@@ -123,9 +123,6 @@ fn load_users(settings: &Config, lines: &[Vec<Vec<u8>>]) -> Result<Acl, String> 
         );
     }
     let acl = Acl::new(command::acl_catalogue()).showing(settings.dialect());
-    if !security.requirepass.is_empty() {
-        acl.set_default_password(security.requirepass.as_bytes());
-    }
     let all_channels = security.acl_pubsub_default == PubsubDefault::AllChannels;
     // Each line was checked when the file was read.
     let declarations: Vec<Declaration> = lines
@@ -136,7 +133,6 @@ fn load_users(settings: &Config, lines: &[Vec<Vec<u8>>]) -> Result<Acl, String> 
         tracing::warn!("{}", String::from_utf8_lossy(&error));
         "Critical error while loading ACLs. Exiting.".to_owned()
     })?;
-    command::sharing::texts::note_declared(&acl, security.requirepass.as_bytes());
     if !security.aclfile.is_empty() {
         acl.load(&security.aclfile, all_channels)
             .map_err(|faults| {
@@ -146,11 +142,14 @@ fn load_users(settings: &Config, lines: &[Vec<Vec<u8>>]) -> Result<Acl, String> 
                 )
             })?;
         command::sharing::texts::note_acl_file(&security.aclfile);
-        if !security.requirepass.is_empty() && acl.authenticate(b"default", b"").is_some() {
-            tracing::warn!(
-                "The user 'default' has NO PASSWORD: with an aclfile, requirepass has no effect. Give the password in that file"
-            );
-        }
+    }
+    command::default_password::apply(&acl, &security.requirepass, !security.aclfile.is_empty());
+    command::sharing::texts::note_declared(&acl);
+    // A cluster node may know from its other files which password holds.
+    if let Some(conflict) = command::default_password::saved_conflict()
+        && !settings.cluster.cluster_enabled
+    {
+        return Err(conflict);
     }
     Ok(acl)
 }
@@ -322,6 +321,7 @@ fn run_node(
     lossless::guard_fsync_claim(&node);
     append_log::watch(&node);
     command::sharing::restore(&node)?;
+    crate::net::protect_bus(&node);
     // After the shared settings: a node that starts without lossless failover no longer counts as complete.
     lossless::configure(&node)?;
     command::search::restore(&node)?;

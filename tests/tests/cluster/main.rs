@@ -11,6 +11,7 @@ mod browser;
 mod bus_secret;
 mod client_networks;
 mod clock_steps;
+mod closed_bus;
 mod cluster_later;
 mod cluster_replicas;
 mod cross_slot;

@@ -171,7 +171,9 @@ fn a_cluster_is_not_handed_over_to_nodes_that_would_reject_its_clients() {
 
 #[test]
 fn a_move_names_a_bus_secret_that_only_some_nodes_of_eagledb_have() {
-    let old = Launch::eagledb().start_alone();
+    let old = Launch::eagledb()
+        .option("cluster-bus-secret", "")
+        .start_alone();
     must_run(&mut old.client(), "CONFIG SET requirepass word");
     let new = [start_new(Preset::Durable)];
     let said = start(&move_line(&old, &new, "--check")).finish().failure();

@@ -227,8 +227,8 @@ fn a_user_that_is_removed_from_a_file_stays_removed() {
             assert!(login(&nodes[1], "leaver", "first").is_none());
             assert!(login(&nodes[1], "stayer", "second").is_some());
         }
-        assert!(nodes[1].log().contains("so that change wins"));
         wait_logins(&nodes, "leaver", "first", false);
+        assert!(nodes[1].log().contains("so it is removed on all nodes"));
         call(&nodes[0], "old", "ACL SETUSER leaver on >again").assert_ok();
         wait_logins(&nodes, "leaver", "again", true);
     }

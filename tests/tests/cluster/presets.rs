@@ -41,7 +41,7 @@ fn a_preset_changes_only_defaults() {
     for (file, expected) in [
         (
             "requirepass word",
-            "dialect=redis-7.0 appendonly=no masterauth= maxmemory=0",
+            "dialect=redis-7.0 appendonly=no masterauth=word maxmemory=0",
         ),
         (
             "preset durable\nrequirepass word",

@@ -1,6 +1,7 @@
 //! Tests that no revoked login returns, whatever files a node starts with, and that no change of the password splits a cluster.
 
 use crate::passwords::{PRESETS, call, edit, login, restart, wait_logins, wait_well};
+use eagledb_tests::clock::Clock;
 use eagledb_tests::preset::Preset;
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::{Client, Launch, Seeds, Server, wait_until};
@@ -201,10 +202,103 @@ fn lines_that_nobody_has_edited_bring_back_no_login_in_whatever_file() {
             assert!(login(&nodes[2], user, password).is_none(), "{user}: {text}");
         }
     }
-    wait_health(&nodes[2], "old", "which stays revoked");
+    wait_health(&nodes[2], "old", "shop (");
     write(&nodes[2], "requirepass old\nuser leaver on >another\n");
     restart(&mut nodes[2]);
-    wait_logins(&nodes, "leaver", "another", true);
+    wait_health(&nodes[2], "old", "redis.conf:2)");
+    assert!(
+        nodes
+            .iter()
+            .all(|it| login(it, "leaver", "another").is_none())
+    );
+    call(&nodes[0], "old", "ACL SETUSER leaver on >word").assert_ok();
+    wait_logins(&nodes, "leaver", "word", true);
+    wait_well(&nodes, "old");
+}
+
+/// The SHA-256 of `word`.
+const HASH: &str = "98c1eb4ee93476743763878fcb96a25fbc9a175074d64004779ecb5242f645e6";
+
+#[test]
+fn a_node_that_has_missed_a_revocation_does_not_undo_it_with_any_file() {
+    let mut nodes = shard(Preset::Cache.launch(), TEMPLATE, "old");
+    let cases = [
+        ("ACL DELUSER leaver", format!("#{HASH} ~* +@read"), &[][..]),
+        (
+            "ACL SETUSER leaver resetpass >new",
+            ">word allkeys +@read".to_owned(),
+            &[],
+        ),
+        ("ACL DELUSER leaver", ">word +@all".to_owned(), &["shared"]),
+        (
+            "ACL SETUSER leaver off",
+            ">word +get".to_owned(),
+            &["shared", "edits"],
+        ),
+    ];
+    for (revocation, rules, lost) in cases {
+        nodes[2].kill9();
+        call(&nodes[0], "old", revocation).assert_no_error();
+        write(
+            &nodes[2],
+            &format!("requirepass old\nuser leaver on {rules}\n"),
+        );
+        for name in lost {
+            fs::remove_file(nodes[2].dir().join(format!("nodes.conf.{name}"))).unwrap();
+        }
+        nodes[2].start();
+        wait_health(&nodes[2], "old", "than the line of leaver");
+        assert!(nodes.iter().all(|it| login(it, "leaver", "word").is_none()));
+        assert!(login(&nodes[2], "leaver", "new").is_some() == revocation.ends_with(">new"));
+        call(&nodes[1], "old", "ACL SETUSER leaver reset on >word").assert_ok();
+        wait_logins(&nodes, "leaver", "word", true);
+    }
+}
+
+#[test]
+fn a_line_that_is_removed_or_disabled_revokes_whatever_the_clocks_say() {
+    let clock = Clock::ahead(0);
+    let mut nodes = shard(clock.give_to(Preset::Durable.launch()), TEMPLATE, "old");
+    for line in ["user leaver off >word\n", ""] {
+        clock.set_ahead(3600);
+        call(&nodes[0], "old", "ACL SETUSER leaver on >word").assert_ok();
+        wait_logins(&nodes, "leaver", "word", true);
+        clock.set_ahead(0);
+        write(&nodes[1], &format!("requirepass old\n{line}"));
+        restart(&mut nodes[1]);
+        wait_logins(&nodes, "leaver", "word", false);
+    }
+}
+
+#[test]
+fn a_later_change_that_does_not_know_of_a_revocation_does_not_undo_it() {
+    let mut nodes = shard(Preset::Cache.launch(), TEMPLATE, "old");
+    call(&nodes[0], "old", "ACL SETUSER leaver").assert_ok();
+    wait_until("the shared user", LONG, || {
+        !call(&nodes[2], "old", "CLUSTER SHARED LIST")
+            .items()
+            .is_empty()
+    });
+    nodes[1..].iter_mut().for_each(Server::kill9);
+    call(&nodes[0], "old", "ACL SETUSER leaver resetpass >new").assert_ok();
+    nodes[0].kill9();
+    nodes[2].start();
+    call(&nodes[2], "old", "ACL SETUSER leaver +set").assert_ok();
+    nodes[..2].iter_mut().for_each(Server::start);
+    wait_logins(&nodes, "leaver", "new", true);
+    wait_logins(&nodes, "leaver", "word", false);
+}
+
+#[test]
+fn a_node_that_has_not_heard_from_the_cluster_publishes_no_line() {
+    let mut nodes = shard(Preset::Cache.launch(), TEMPLATE, "old");
+    nodes.iter_mut().for_each(Server::kill9);
+    nodes[2].start();
+    let refusal = call(&nodes[2], "old", "ACL SETUSER leaver +set").expect_error();
+    assert!(refusal.starts_with("TRYAGAIN"), "{refusal}");
+    call(&nodes[2], "old", "ACL SETUSER leaver reset on >new").assert_ok();
+    nodes[..2].iter_mut().for_each(Server::start);
+    wait_logins(&nodes, "leaver", "word", false);
 }
 
 #[test]
@@ -407,8 +501,8 @@ fn generated_histories_keep_the_laws() {
         let mut passwords = vec!["old".to_owned(); nodes.len()];
         let mut revoked_passwords = vec![Vec::new(); nodes.len()];
         let (mut granted, mut revoked) = (Some("word".to_owned()), Vec::new());
-        // The nodes at which an earlier file may have removed the user.
-        let mut lacking = [false; 3];
+        // An earlier file may have lacked the user's line, which revokes the user.
+        let mut may_be_gone = false;
         for step in 0..14 {
             let (at, choice) = (random.random_range(0..3), random.random_range(0..7));
             eprintln!("seed {seed}: step {choice} at {at}");
@@ -440,15 +534,16 @@ fn generated_histories_keep_the_laws() {
                 node.start();
             }
             match choice {
-                0..=2 => {
+                0 | 1 => {
                     revoked.extend(std::mem::replace(
                         &mut granted,
                         (choice > 0).then_some(word),
                     ));
-                    lacking = [false; 3];
+                    may_be_gone = false;
                 }
+                2 => revoked.push(word),
                 3 | 4 => revoked_passwords[at].push(std::mem::replace(&mut passwords[at], word)),
-                _ => lacking[at] |= choice == 6,
+                _ => may_be_gone |= choice == 6,
             }
             wait_connected(
                 &nodes,
@@ -456,7 +551,7 @@ fn generated_histories_keep_the_laws() {
             );
             for (at, node) in nodes.iter().enumerate() {
                 let node = std::slice::from_ref(node);
-                for word in granted.iter().filter(|_| !lacking[at]) {
+                for word in granted.iter().filter(|_| !may_be_gone) {
                     wait_logins(node, "leaver", word, true);
                 }
                 (revoked.iter()).for_each(|word| wait_logins(node, "leaver", word, false));
@@ -468,4 +563,28 @@ fn generated_histories_keep_the_laws() {
             }
         }
     }
+}
+
+#[test]
+fn the_steps_of_the_manual_end_a_lockout() {
+    let mut nodes = shard(Preset::Durable.launch(), TEMPLATE, "old");
+    call(&nodes[0], "old", "ACL SETUSER default off").assert_ok();
+    wait_logins(&nodes, "default", "old", false);
+    write(
+        &nodes[1],
+        &format!("{TEMPLATE}user rescue on >word ~* &* +@all\n"),
+    );
+    restart(&mut nodes[1]);
+    let mut client = login(&nodes[1], "rescue", "word").unwrap();
+    for line in [
+        "ACL SETUSER default reset on >new ~* &* +@all",
+        "ACL DELUSER rescue",
+    ] {
+        (client.call(&Vec::from_iter(line.split(' ')))).assert_no_error();
+    }
+    wait_logins(&nodes, "default", "new", true);
+    for node in &nodes {
+        call(node, "new", "CONFIG SET requirepass new").assert_ok();
+    }
+    wait_well(&nodes, "new");
 }

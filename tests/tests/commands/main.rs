@@ -42,6 +42,7 @@ mod past_times;
 mod public_pages;
 mod pubsub;
 mod redis_8_settings;
+mod required_password;
 mod room;
 mod script_commands;
 mod script_counts;

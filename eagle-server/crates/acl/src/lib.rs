@@ -44,5 +44,5 @@ pub use password::PasswordHash;
 pub use roles::{MissingRole, missing_roles, reload, roles_of};
 pub use rule_error::{RuleError, syntax_error_cause};
 pub use selector::{AccessRequest, ChannelUse, DatabaseUse, Denial, KeyUse, Selector};
-pub use user::{User, allows_key, key_patterns, may_read_key};
+pub use user::{Fit, User, allows_key, key_patterns, may_read_key};
 pub use users::Acl;

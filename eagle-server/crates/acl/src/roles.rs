@@ -9,6 +9,7 @@
 
 use super::file::read_file;
 use super::identity::Identity;
+use super::user::Fit;
 use super::user::User;
 use super::users::{Acl, apply_all};
 use eagle_base::config::texts::ROLE;
@@ -91,12 +92,17 @@ pub(super) fn newly_missing<'u>(
     missing(user, roles).find(|name| !known.contains(name))
 }
 
-/// ACL LOAD. It differs from [`Acl::load_and_tell`] in two ways. The roles that `is_kept` names stay, unless the file defines them. And it
-/// refuses a file that would leave a user with a missing role, unless that user lacks the role already.
+/// ACL LOAD. It differs from [`Acl::load`] in these ways:
+///
+/// - It calls `changed` as [`Acl::set`] does, for each user that still exists.
+/// - The roles that `is_kept` names stay, unless the file defines them.
+/// - It refuses a file that would leave a user with a missing role, unless that user lacks the role already.
+/// - It never leaves the default user without a password if there is a `requirepass`.
 pub fn reload(
     acl: &Acl,
     path: &str,
     all_channels: bool,
+    requirepass: &[u8],
     is_kept: impl Fn(&[u8]) -> bool,
     changed: impl FnMut(&Arc<Identity>, &User, &User),
 ) -> Result<Vec<Arc<Identity>>, Vec<u8>> {
@@ -109,6 +115,16 @@ pub fn reload(
         let former = acl.find(name).map(|it| Arc::clone(&it.user()));
         newly_missing(user, roles, former.as_deref(), &present)
     })?;
+    let stock = || (0, User::all_powerful(acl.catalogue()));
+    let (line, default) = (contents.users.entry(b"default"[..].into())).or_insert_with(stock);
+    match default.fit(requirepass) {
+        Fit::Agrees | Fit::OtherPassword => {}
+        Fit::Open => default.set_password(acl.setting(all_channels), requirepass),
+        Fit::OpenInPart => {
+            let why = "the user 'default' has no password, although 'requirepass' is set. Give it one there, or unset 'requirepass'";
+            return Err(format!("{path}:{line}: {why}").into_bytes());
+        }
+    }
     Ok(acl.replace_all(contents, changed))
 }
 

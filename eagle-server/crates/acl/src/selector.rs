@@ -275,6 +275,10 @@ impl Selector {
         self.all_commands && self.all_keys && self.all_channels && self.databases.are_all()
     }
 
+    pub(super) fn allows_all_commands_and_keys(&self) -> bool {
+        self.all_commands && self.all_keys
+    }
+
     /// Whether `request` is allowed.
     pub fn check(&self, catalogue: &Catalogue, request: &AccessRequest<'_>) -> Result<(), Denial> {
         if let Some(db) = request

@@ -44,6 +44,18 @@ pub(super) struct Setting<'a> {
     pub all_channels: bool,
 }
 
+/// How the rules of the default user agree with `requirepass`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Fit {
+    /// The user has that password, or is disabled, or there is no `requirepass`.
+    Agrees,
+    /// The user has no password and all permissions, as in a new server.
+    Open,
+    /// The user has no password, and permissions that somebody has chosen for that.
+    OpenInPart,
+    OtherPassword,
+}
+
 impl User {
     /// A user that cannot log in and has no permissions.
     pub(super) fn new(setting: Setting<'_>) -> User {
@@ -191,6 +203,27 @@ impl User {
     /// Whether any password is accepted.
     pub fn is_nopass(&self) -> bool {
         self.nopass
+    }
+
+    /// How these rules of the default user agree with `requirepass`.
+    pub fn fit(&self, requirepass: &[u8]) -> Fit {
+        match self.nopass {
+            _ if requirepass.is_empty() || !self.enabled => Fit::Agrees,
+            true if self.root().allows_all_commands_and_keys() => Fit::Open,
+            true => Fit::OpenInPart,
+            false if self.accepts(requirepass) => Fit::Agrees,
+            false => Fit::OtherPassword,
+        }
+    }
+
+    /// Makes `password` the only one. An empty one means none.
+    pub(super) fn set_password(&mut self, setting: Setting<'_>, password: &[u8]) {
+        let rule = zeroize::Zeroizing::new(match password.is_empty() {
+            true => b"nopass".to_vec(),
+            false => [b">", password].concat(),
+        });
+        let applied = (self.apply(setting, b"resetpass")).and_then(|()| self.apply(setting, &rule));
+        debug_assert!(applied.is_ok(), "these rules exist");
     }
 
     /// Whether nothing is forbidden.

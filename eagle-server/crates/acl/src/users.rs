@@ -202,16 +202,7 @@ impl Acl {
         let setting = self.setting(false);
         let _users = self.change();
         let mut user = User::clone(&self.default.user());
-        let rule = if password.is_empty() {
-            b"nopass".to_vec()
-        } else {
-            [b">", password].concat()
-        };
-        let rule = zeroize::Zeroizing::new(rule);
-        let applied = user
-            .apply(setting, b"resetpass")
-            .and_then(|()| user.apply(setting, &rule));
-        debug_assert!(applied.is_ok(), "these rules exist");
+        user.set_password(setting, password);
         self.default.replace(user);
     }
 
@@ -270,18 +261,8 @@ impl Acl {
     /// Replaces all users by those of the ACL file `path`, or leaves all unchanged after an error, which says what is
     /// wrong with the file. Returns the users that no longer exist. The others keep their connections.
     pub fn load(&self, path: &str, all_channels: bool) -> Result<Vec<Arc<Identity>>, Vec<u8>> {
-        self.load_and_tell(path, all_channels, |_, _, _| {})
-    }
-
-    /// Like `load`, and calls `changed` as [`Acl::set`] does for each user that still exists.
-    pub fn load_and_tell(
-        &self,
-        path: &str,
-        all_channels: bool,
-        changed: impl FnMut(&Arc<Identity>, &User, &User),
-    ) -> Result<Vec<Arc<Identity>>, Vec<u8>> {
         let contents = read_file(path, self.setting(all_channels))?;
-        Ok(self.replace_all(contents, changed))
+        Ok(self.replace_all(contents, |_, _, _| {}))
     }
 
     /// Returns the users that no longer exist.

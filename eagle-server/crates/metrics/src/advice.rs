@@ -90,6 +90,12 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
         Reason::ForwardingDenied => {
             "Create a user with `~* &* +@all` for the nodes, and name it in masteruser and masterauth."
         }
+        Reason::PasswordConflict => {
+            "Set the wanted password with CONFIG SET requirepass. Then send CONFIG REWRITE and ACL SAVE."
+        }
+        Reason::NodeRefused => {
+            "If you want to add a node of Redis or Valkey, first send CLUSTER ADMIT-FOREIGN to each EagleDB node."
+        }
         Reason::ForeignNodes => {
             "When the move is done, remove the old nodes with `eagledb cluster remove`."
         }

@@ -95,6 +95,8 @@ reasons! {
     FailoverHarmful "failover_harmful" "a failover would do harm",
     ForwardingDenied "forwarding_denied" "commands of namespaces cannot be forwarded",
     NodesDiffer "nodes_differ" "nodes have different passwords, settings or versions",
+    PasswordConflict "password_conflict" "the files give two different passwords",
+    NodeRefused "node_refused" "a node without the bus secret was refused",
     ForeignNodes "foreign_nodes" "nodes of Redis or Valkey are admitted",
     ArchiveDamaged "archive_damaged" "the archive has lost objects",
     ArchiveSnapshotFailed "archive_snapshot_failed" "a snapshot for the archive failed",

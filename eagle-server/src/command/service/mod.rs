@@ -3,6 +3,7 @@
 pub mod append_log;
 pub(crate) mod backup;
 pub mod confirmation;
+pub(crate) mod default_password;
 pub mod ending;
 pub mod evict;
 pub(crate) mod feeds;

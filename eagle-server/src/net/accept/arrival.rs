@@ -14,7 +14,7 @@ use crate::session::{ClientInfo, Session};
 use eagle_base::clock::steady_ms;
 use socket2::Socket;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::rc::Rc;
@@ -60,7 +60,7 @@ fn serve_tcp(reactor: Rc<Reactor>, stream: std::net::TcpStream) {
     let Ok((info, peer)) = set_up(&thread.node, &stream) else {
         return;
     };
-    if is_protected(&thread.node, peer) {
+    if is_protected(&thread.node, peer.ip()) {
         thread.stats.connections_rejected.add(1);
         return refuse(stream.into(), PROTECTED);
     }
@@ -120,7 +120,7 @@ async fn serve_tls(reactor: &Reactor, stream: std::net::TcpStream) {
     let Some(records) = Box::pin(connection.shake_hands(&mut socket, reactor)).await else {
         return;
     };
-    if is_protected(node, peer) {
+    if is_protected(node, peer.ip()) {
         drop(connection);
         thread.stats.connections_rejected.add(1);
         let mut stream = EncryptedStream::new(socket, records);
@@ -148,11 +148,19 @@ fn set_up(node: &Node, stream: &std::net::TcpStream) -> io::Result<(ClientInfo, 
 }
 
 /// Protected mode: without a password only this machine may connect.
-fn is_protected(node: &Node, peer: SocketAddr) -> bool {
+fn is_protected(node: &Node, peer: IpAddr) -> bool {
     let config = node.config.load();
     config.network.protected_mode
         && node.clients.acl.default_user().user().is_nopass()
-        && !peer.ip().to_canonical().is_loopback()
+        && !peer.to_canonical().is_loopback()
+}
+
+/// Makes protected mode cover the cluster bus too.
+pub(crate) fn protect_bus(node: &Arc<Node>) {
+    if let Some(cluster) = &node.cluster {
+        let node = Arc::downgrade(node);
+        cluster.protect_bus(move |peer| node.upgrade().is_none_or(|it| is_protected(&it, peer)));
+    }
 }
 
 const PROTECTED: &str = "-DENIED EagleDB is running in protected mode because protected mode is enabled and no \

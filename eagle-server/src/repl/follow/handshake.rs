@@ -5,7 +5,6 @@ use crate::repl::ancestry::{self, Ancestry};
 use crate::repl::releases::field;
 use bytes::Bytes;
 use eagle_base::config::Config;
-use eagle_base::config::topic::preset::Preset;
 use eagle_base::position::Position;
 use eagle_cluster::outbound::{configured_auth, needs_no_password};
 use eagle_core::resp::{Reply, ReplyLimits};
@@ -40,15 +39,14 @@ fn shown(line: &[u8]) -> String {
     line.escape_ascii().to_string()
 }
 
-/// Returns true if a preset has derived `masterauth` from the node's own password. In that case, having a `masterauth` does not mean that
-/// the primary requires a password.
+/// Returns true if `masterauth` follows the node's own password. In that case, having a `masterauth` does not mean that the primary requires
+/// a password.
 pub(crate) fn is_password_derived(config: &Config) -> bool {
-    config.preset.preset != Preset::None
-        && config.replication.masterauth == config.security.requirepass
+    config.replication.masterauth == config.security.requirepass
 }
 
-/// Introduces this node to the primary. Returns the primary's description of its data, if it sends one. `former_passwords` is `Some` if a
-/// preset has derived the password. The primary may then have one of those, or none.
+/// Introduces this node to the primary. Returns the primary's description of its data, if it sends one. `former_passwords` is `Some` if the
+/// password follows the node's own. The primary may then have one of those, or none.
 pub(crate) fn introduce(
     wire: &mut Wire,
     own: &Introduction<'_>,

@@ -78,7 +78,7 @@ impl Mixing {
         }
         if let (Some(locked), Some(other)) = (locked, without_secret) {
             findings.obstacle(format!(
-                "`cluster-bus-secret` is set at {locked}, but not at {other}. A preset derives one from the password"
+                "`cluster-bus-secret` is set at {locked}, but not at {other}. A node derives one from its password"
             ));
         }
         if !nodes.is_empty() {

@@ -60,8 +60,8 @@ pub(super) fn meet(nodes: &Nodes<'_>) -> Result<(), Failure> {
                 let is_in_gap = member.id == node.id || member.id == other.id;
                 if is_in_gap && peer.cluster_info()?.number("cluster_bus_links_refused") > 0 {
                     return fail(format!(
-                        "{} has not met {}, and {} has refused links; `cluster-bus-secret` must be the same on both, \
-                         and Redis and Valkey cannot have one",
+                        "{} has not met {}, and {} has refused links; the password or the `cluster-bus-secret` must be the \
+                         same on both. For Redis and Valkey, first send CLUSTER ADMIT-FOREIGN to each EagleDB node",
                         node.address, other.address, member.address
                     ));
                 }

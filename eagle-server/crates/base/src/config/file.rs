@@ -143,11 +143,13 @@ pub fn load(sources: &Sources, around: &mut Surroundings<'_>) -> Result<Startup,
         let path = || PathBuf::from("-");
         let input = read_bounded(around.stdin).map_err(|error| unreadable(path(), error))?;
         text.extend_from_slice(&input);
-        texts.others.push(Text::new("standard input", None, &input));
+        texts
+            .others
+            .push(Text::new("standard input", false, &input));
     }
     texts.others.extend([
-        Text::new("EAGLEDB_DEFAULTS", None, &sources.defaults),
-        Text::new(Text::OPTIONS, None, &sources.options),
+        Text::new("EAGLEDB_DEFAULTS", false, &sources.defaults),
+        Text::new(Text::OPTIONS, false, &sources.options),
     ]);
     let mut loader = Loader {
         startup: Startup {

@@ -9,6 +9,7 @@ impl Config {
         self.take(given.dialect().defaults, &is_unset);
         self.take_service(given, &is_unset);
         self.take_preset(given, &is_unset);
+        self.take_passwords(given, &is_unset);
         if is_unset("string-compression") {
             self.memory.string_compression = self.memory.compression;
         }

@@ -3,9 +3,9 @@
 
 use super::directive::find;
 use super::file::trimmed;
+use super::rewrite::SIGNATURE;
 use eagle_core::text::split_args::split_args;
 use std::collections::BTreeMap;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use zeroize::Zeroizing;
@@ -50,16 +50,19 @@ impl Revision {
 pub struct Text {
     /// The path of a file, or else a description.
     pub name: PathBuf,
-    /// `None` if this is no file.
-    pub modified_ms: Option<u64>,
+    pub is_file: bool,
+    /// CONFIG REWRITE has written it, in any kind of server.
+    pub is_rewritten: bool,
     /// The digest of the name and all bytes.
-    pub digest: u64,
+    digest: u64,
     /// The digests of the lines, by the name of the user or role.
     pub users: BTreeMap<Vec<u8>, u64>,
     /// The same by the main name of the directive. Several lines have one digest.
     pub directives: BTreeMap<Vec<u8>, u64>,
     /// The number of each user's line.
     user_lines: BTreeMap<Vec<u8>, usize>,
+    /// The number of the last line `requirepass`.
+    password_line: Option<usize>,
     pub revision: Option<Revision>,
     default_passwords: u64,
 }
@@ -69,8 +72,8 @@ impl Text {
     pub const OPTIONS: &str = "the command line";
 
     /// For lines of a configuration.
-    pub fn new(name: impl Into<PathBuf>, modified_ms: Option<u64>, bytes: &[u8]) -> Text {
-        Text::split_by(name.into(), modified_ms, bytes, |line| {
+    pub fn new(name: impl Into<PathBuf>, is_file: bool, bytes: &[u8]) -> Text {
+        Text::split_by(name.into(), is_file, bytes, |line| {
             split_args(line).unwrap_or_default()
         })
     }
@@ -78,12 +81,12 @@ impl Text {
     /// For a configuration file that was just read or written.
     pub(super) fn of_file(path: &Path, bytes: &[u8]) -> Text {
         let name = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-        Text::new(name, Some(modified_ms(path)), bytes)
+        Text::new(name, true, bytes)
     }
 
     /// For an ACL file, which knows no quotes.
     pub fn of_acl_file(path: &Path, bytes: &[u8]) -> Text {
-        Text::split_by(path.to_owned(), Some(modified_ms(path)), bytes, |line| {
+        Text::split_by(path.to_owned(), true, bytes, |line| {
             let words = line.split(|byte| *byte == b' ');
             Vec::from_iter(words.filter(|word| !word.is_empty()).map(<[u8]>::to_vec))
         })
@@ -91,19 +94,21 @@ impl Text {
 
     fn split_by(
         name: PathBuf,
-        modified_ms: Option<u64>,
+        is_file: bool,
         bytes: &[u8],
         split: impl Fn(&[u8]) -> Vec<Vec<u8>>,
     ) -> Text {
         let mut text = Text {
             name,
-            modified_ms,
+            is_file,
             ..Text::default()
         };
-        text.digest = xxh3_64_with_seed(bytes, text.id());
+        let name = xxh3_64(text.name.as_os_str().as_encoded_bytes());
+        text.digest = xxh3_64_with_seed(bytes, name);
         for (number, line) in (1..).zip(bytes.split(|byte| *byte == b'\n').map(trimmed)) {
             if line.starts_with(b"#") {
                 text.revision = Revision::parse(line).or(text.revision);
+                text.is_rewritten |= line == SIGNATURE;
                 continue;
             }
             match &Zeroizing::new(split(line))[..] {
@@ -123,6 +128,9 @@ impl Text {
                     if let Some(directive) = find(&name.to_ascii_lowercase()) {
                         let sum = text.directives.entry(directive.name.into()).or_insert(1);
                         *sum = digest(*sum, values);
+                        if directive.name == "requirepass" {
+                            text.password_line = Some(number);
+                        }
                     }
                 }
                 [] => {}
@@ -131,21 +139,18 @@ impl Text {
         text
     }
 
-    /// The digest of the name.
-    pub fn id(&self) -> u64 {
-        xxh3_64(self.name.as_os_str().as_encoded_bytes())
+    /// The name of the text, with the number of a line if it is a file.
+    fn place(&self, number: usize) -> String {
+        match self.is_file {
+            true => format!("{}:{number}", self.name.display()),
+            false => self.name.display().to_string(),
+        }
     }
 }
 
 fn digest<'w>(seed: u64, words: impl IntoIterator<Item = &'w Vec<u8>>) -> u64 {
     let words = words.into_iter();
     words.fold(seed, |sum, word| xxh3_64_with_seed(word, sum))
-}
-
-fn modified_ms(path: &Path) -> u64 {
-    let time_ms = |file: std::fs::Metadata| file.mtime() * 1000 + file.mtime_nsec() / 1_000_000;
-    path.metadata()
-        .map_or(0, |file| time_ms(file).max(0).unsigned_abs())
 }
 
 /// All texts of a configuration.
@@ -158,10 +163,13 @@ pub struct Texts {
 }
 
 impl Texts {
+    pub fn all(&self) -> impl DoubleEndedIterator<Item = &Text> {
+        std::iter::once(&self.main).chain(&self.others)
+    }
+
     /// Whether any text has a line for this directive.
     pub fn names(&self, directive: &str) -> bool {
-        let mut all = std::iter::once(&self.main).chain(&self.others);
-        all.any(|text| text.directives.contains_key(directive.as_bytes()))
+        (self.all()).any(|text| text.directives.contains_key(directive.as_bytes()))
     }
 
     /// The text besides the main file that defines this user.
@@ -172,18 +180,19 @@ impl Texts {
 
     /// Where this user is defined: the name of the text, with the number of the line if that is a file.
     pub fn place_of_user(&self, name: &[u8]) -> Option<String> {
-        let mut all = std::iter::once(&self.main).chain(&self.others);
-        let (text, number) = all.find_map(|text| Some((text, text.user_lines.get(name)?)))?;
-        Some(match text.modified_ms {
-            Some(_) => format!("{}:{number}", text.name.display()),
-            None => text.name.display().to_string(),
-        })
+        (self.all()).find_map(|text| Some(text.place(*text.user_lines.get(name)?)))
+    }
+
+    /// The same for `requirepass`.
+    pub fn place_of_password(&self) -> Option<String> {
+        (self.all().rev()).find_map(|text| Some(text.place(text.password_line?)))
     }
 
     /// The revision that describes these texts as they are.
     pub(super) fn revision(&self) -> Revision {
-        let all = std::iter::once(&self.main).chain(&self.others);
-        let lines = all.filter_map(|text| text.directives.get(&b"requirepass"[..]));
+        let lines = self
+            .all()
+            .filter_map(|text| text.directives.get(&b"requirepass"[..]));
         Revision {
             id: self.main.digest,
             requirepass: lines.fold(0, |sum, line| sum.wrapping_add(*line)),
@@ -191,13 +200,14 @@ impl Texts {
         }
     }
 
-    /// Whether somebody has changed `requirepass` after CONFIG REWRITE, and has left the password in the line `user default`.
-    pub fn is_default_user_outdated(&self) -> bool {
-        let now = self.revision();
-        self.main.revision.is_some_and(|then| {
-            then.requirepass != now.requirepass
-                && then.default_passwords == now.default_passwords
-                && self.main.users.contains_key(&b"default"[..])
-        })
+    /// Whether somebody has changed `requirepass` since CONFIG REWRITE, and whether somebody has changed the passwords in the line
+    /// `user default`. `None` if CONFIG REWRITE has not written that line with a revision.
+    pub fn password_edits(&self) -> Option<[bool; 2]> {
+        let has_line = self.main.users.contains_key(&b"default"[..]);
+        let (then, now) = (self.main.revision.filter(|_| has_line)?, self.revision());
+        Some([
+            then.requirepass != now.requirepass,
+            then.default_passwords != now.default_passwords,
+        ])
     }
 }

@@ -49,6 +49,8 @@ pub(crate) struct Links {
     /// The addresses at which the bus listens.
     addresses: OnceLock<Vec<IpAddr>>,
     tls: OnceLock<Arc<LiveTls>>,
+    /// Tells whether protected mode refuses an address.
+    protection: OnceLock<Box<dyn Fn(IpAddr) -> bool + Send + Sync>>,
     complaints: Complaints,
     pub admission: Admission,
     pub sharing: Sharing,
@@ -144,6 +146,25 @@ impl Links {
     }
 }
 
+impl Cluster {
+    /// Lets the bus refuse the addresses for which `is_refused` holds, unless it requires a secret or a certificate.
+    pub fn protect_bus(&self, is_refused: impl Fn(IpAddr) -> bool + Send + Sync + 'static) {
+        self.links().protection.get_or_init(|| Box::new(is_refused));
+    }
+}
+
+/// Takes a connection without TLS, unless protected mode refuses it.
+fn take_in_plain(cluster: &Arc<Cluster>, socket: TcpStream, peer: IpAddr) {
+    let links = cluster.links();
+    let is_refused = (links.protection.get()).is_some_and(|is_refused| is_refused(peer));
+    match is_refused && !links.admission.is_closed() {
+        true => links.complaints.warn(format!(
+            "Protected mode refuses the cluster bus link from {peer}. To admit other machines, set a password on all nodes"
+        )),
+        false => take_in(cluster, socket.into(), peer),
+    }
+}
+
 /// Accepts links from other nodes, for as long as the task runs.
 pub async fn accept_all(cluster: Arc<Cluster>, listener: TcpListener) {
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
@@ -154,7 +175,7 @@ pub async fn accept_all(cluster: Arc<Cluster>, listener: TcpListener) {
                 let _ = socket.set_nodelay(true);
                 let Some(acceptor) = cluster.links().tls().and_then(|tls| tls.bus_acceptor())
                 else {
-                    take_in(&cluster, socket.into(), peer.ip());
+                    take_in_plain(&cluster, socket, peer.ip());
                     continue;
                 };
                 match handshakes.clone().try_acquire_owned() {
@@ -283,6 +304,7 @@ async fn run_and_report(
         }
     };
     let guard = Guard::new(&cluster.links().admission, link, end);
+    let is_meeting = end == End::Connector && cluster.look(|state| state.is_meeting_on(link));
     let error = match run(stream, frames, &guard, hear).await {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => Some(error),
         ended => guard.unanswered().or(ended.err()),
@@ -291,7 +313,10 @@ async fn run_and_report(
         let text = format!("Error on the cluster bus link {name}: {error}");
         match error.kind() {
             // A failure of TLS or of the secret does not go away by itself, so it deserves a warning.
-            io::ErrorKind::InvalidData => cluster.links().complaints.warn(text),
+            io::ErrorKind::InvalidData => {
+                guard.note_stranger(name, is_meeting);
+                cluster.links().complaints.warn(text);
+            }
             _ => tracing::trace!("{text}"),
         }
     }

@@ -64,8 +64,13 @@ impl Catalogue {
 
     /// The entries of one kind.
     pub fn of_kind(&self, kind: Kind) -> impl Iterator<Item = (&Key, &Entry)> {
-        let from = self.0.range((kind, Bytes::new())..);
-        from.take_while(move |(key, _)| key.0 == kind)
+        self.starting_with((kind, Bytes::new()))
+    }
+
+    /// The entries of one kind whose names begin alike.
+    pub(super) fn starting_with(&self, start: Key) -> impl Iterator<Item = (&Key, &Entry)> {
+        let from = self.0.range(start.clone()..);
+        from.take_while(move |(key, _)| key.0 == start.0 && key.1.starts_with(&start.1))
     }
 
     /// Makes a change at the node `origin`. It wins over the present entry, whatever the clock says.

@@ -7,7 +7,9 @@
 
 use super::edits::Edits;
 use super::holders::{Holder, Holders};
-use super::{Catalogue, Change, Contact, Key, Kind, RETRY_PAUSE, Spread, Subject, file, wire};
+use super::{
+    Catalogue, Change, Contact, Key, Kind, RETRY_PAUSE, Spread, Subject, file, revocations, wire,
+};
 use crate::state::{Direction, LinkId};
 use crate::{Cluster, NodeId};
 use bytes::Bytes;
@@ -63,6 +65,12 @@ pub struct State {
     /// The keys whose entries the server has yet to put in force.
     unapplied: BTreeSet<Key>,
     pub edits: Edits,
+    /// The hash of the bytes in the file of `edits`.
+    pub stored_edits: u64,
+    /// This node has started as a member of a cluster, and may still lack changes that other nodes have.
+    pub has_not_heard: bool,
+    /// Other nodes have had the same entries as this one since its start, so any further entry is a new change.
+    pub has_agreed: bool,
     /// Why the file of `edits` lacks their last change.
     pub edits_error: Option<String>,
     /// Why values are not in force on this node.
@@ -105,7 +113,9 @@ impl State {
 
     /// The keys whose entries have changed since the last call.
     pub fn take_unapplied(&mut self) -> BTreeSet<Key> {
-        std::mem::take(&mut self.unapplied)
+        let keys = std::mem::take(&mut self.unapplied).into_iter();
+        keys.map(|key| revocations::user_of(&key).unwrap_or(key))
+            .collect()
     }
 
     /// Has all users put in force again.
@@ -130,26 +140,31 @@ impl State {
         self.spread.digest()
     }
 
-    /// Makes changes at this node, `origin`, and stores them durably. After an error, nothing has changed.
+    /// Makes the changes of a command at this node, `origin`, and stores them durably. After an error, nothing has changed.
     pub fn record(&mut self, origin: NodeId, changes: Vec<Change>) -> Result<(), String> {
-        // They follow this node's earlier changes, whatever the clock says.
-        let earlier = changes.iter().map(|(key, _)| self.edits.changed_ms(key));
-        let time_ms = earlier.fold(unix_ms(), u64::max);
-        self.record_at(origin, changes, time_ms)
+        let keys = Vec::from_iter(changes.iter().map(|(key, _)| key.clone()));
+        self.commit(origin, changes, true)?;
+        keys.iter().for_each(|key| self.edits.note_command(key));
+        Ok(())
     }
 
-    /// Records changes that were made at `time_ms`, for example by editing a file. Later changes on other nodes override them.
-    pub fn record_at(
+    /// The same for rules that may come from this node's files. They grant no login that was revoked.
+    pub fn record_without_grants(
         &mut self,
         origin: NodeId,
         changes: Vec<Change>,
-        time_ms: u64,
     ) -> Result<(), String> {
+        self.commit(origin, changes, false)
+    }
+
+    fn commit(&mut self, origin: NodeId, changes: Vec<Change>, grant: bool) -> Result<(), String> {
         if changes.is_empty() {
             return Ok(());
         }
         let only_deletes = changes.iter().all(|(_, value)| value.is_none());
-        let (new, bytes) = self.spread.draft(changes, origin, time_ms);
+        let known = (self.spread.catalogue(), &self.edits);
+        let changes = revocations::complete(changes, grant, known, rand::random());
+        let (new, bytes) = self.spread.draft(changes, origin, unix_ms());
         if bytes > CATALOGUE_BYTES_MAX && !only_deletes {
             return Err(format!(
                 "The shared values would exceed {} MiB",
@@ -165,6 +180,7 @@ impl State {
     /// Forgets all entries, for a node that leaves its cluster.
     pub fn clear(&mut self) {
         self.edits.leave();
+        (self.has_not_heard, self.has_agreed) = (false, false);
         if self.catalogue().iter().next().is_some() {
             *self = State {
                 log: std::mem::take(&mut self.log),
@@ -234,19 +250,33 @@ impl State {
         !self.told.is_empty() && self.told.keys().all(|id| self.spread.agrees(id))
     }
 
-    fn merge(&mut self, theirs: &Catalogue) {
+    /// Whether any node that has sent its status has other entries than this one.
+    pub fn is_behind_any(&self) -> bool {
+        self.peers.keys().any(|id| !self.spread.agrees(id))
+    }
+
+    fn merge(&mut self, theirs: &Catalogue, myself: NodeId) {
+        let former = revocations::at_stake(self.catalogue(), theirs);
         let (taken, mut changed) = (self.spread.merge(theirs), Catalogue::default());
         for (key, entry) in taken.iter().filter_map(|key| Some((key, theirs.get(key)?))) {
             let (kind, name) = (key.0.word(), user_data(key.1.escape_ascii()));
             let verb = entry.value.as_ref().map_or("removed", |_| "set");
             let origin = entry.version.origin;
             changed.merge(key, entry);
-            tracing::info!("Node {origin} has {verb} the shared {kind} '{name}'");
+            if revocations::user_of(key).is_none() {
+                tracing::info!("Node {origin} has {verb} the shared {kind} '{name}'");
+            }
         }
         if !taken.is_empty() {
             self.store_merged(Some(&changed));
         }
         self.unapplied.extend(taken);
+        // If this fails, the revoked logins are still refused.
+        let _ = self.commit(
+            myself,
+            revocations::repairs(former, self.catalogue(), myself),
+            false,
+        );
     }
 
     fn note_status(&mut self, sender: NodeId, body: &[u8]) {
@@ -354,7 +384,7 @@ impl Cluster {
             state.passwords.peers.clear();
             return;
         }
-        state.merge(&arrived);
+        state.merge(&arrived, myself);
         if !pulling.is_empty() {
             let frame = wire::frame(myself, wire::ENTRIES, &state.spread.entries());
             for id in &pulling {

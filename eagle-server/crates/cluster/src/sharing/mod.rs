@@ -2,7 +2,8 @@
 //!
 //! `catalogue` has the rules of merging, `spread` the state machine, `wire` the bytes, and `file` the storage. There are two
 //! transports: `exchange` on the bus, and the server's FT._SYNC on client ports. The server puts the values in force.
-//! `edits` decides between a shared value and the node's own files, and `keyring` changes the bus secret.
+//! `revocations` keeps revoked logins from returning, `edits` decides between a shared value and the node's own files, and `keyring`
+//! changes the bus secret.
 
 mod catalogue;
 pub mod edits;
@@ -13,6 +14,7 @@ mod keyring;
 #[cfg(test)]
 mod laws;
 mod passwords;
+pub mod revocations;
 mod spread;
 pub(crate) mod wire;
 

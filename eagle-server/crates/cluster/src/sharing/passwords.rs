@@ -27,11 +27,21 @@ pub(super) struct Credentials {
     catalogue: Digest,
     /// The logins of all users but `default`.
     logins: Digest,
+    /// The node has data, or has already closed its bus.
+    has_data: bool,
 }
 
 impl Credentials {
     pub fn bytes(&self) -> Vec<u8> {
-        [self.secret, self.password, self.catalogue, self.logins].concat()
+        let has_data = [self.has_data.into(); size_of::<Digest>()];
+        [
+            self.secret,
+            self.password,
+            self.catalogue,
+            self.logins,
+            has_data,
+        ]
+        .concat()
     }
 }
 
@@ -61,6 +71,7 @@ impl Passwords {
         keyring: &super::Keyring,
         password: &[u8],
         users: Option<[u64; 2]>,
+        has_data: bool,
     ) {
         let (wanted, proved) = (keyring.wanted().as_bytes(), keyring.proved().as_bytes());
         let keyed = |number: u64| digest(wanted, "EagleDB users", &number.to_be_bytes());
@@ -70,7 +81,13 @@ impl Passwords {
             password: digest(proved, "EagleDB requirepass", password),
             catalogue,
             logins,
+            has_data: has_data || !keyring.is_open(),
         };
+    }
+
+    /// Whether this node or another one has told that the cluster has data.
+    pub fn has_any_data(&self) -> bool {
+        self.credentials.has_data || self.peer_credentials.values().any(|it| it.has_data)
     }
 
     pub(super) fn note(&mut self, sender: NodeId, body: &[u8]) {
@@ -80,12 +97,13 @@ impl Passwords {
     }
 
     pub(super) fn note_credentials(&mut self, sender: NodeId, body: &[u8]) {
-        if let &[secret, password, catalogue, logins, ..] = body.as_chunks().0 {
+        if let &[secret, password, catalogue, logins, ref rest @ ..] = body.as_chunks().0 {
             let credentials = Credentials {
                 secret,
                 password,
                 catalogue,
                 logins,
+                has_data: rest.first().is_some_and(|it| it[0] != 0),
             };
             self.peer_credentials.insert(sender, credentials);
         }

@@ -499,6 +499,25 @@ impl ClusterState {
         links
     }
 
+    /// Whether `link` leads to a node with which the handshake has not ended.
+    pub(crate) fn is_meeting_on(&self, link: LinkId) -> bool {
+        let node = self.links.get(&link).and_then(|entry| entry.node);
+        node.is_some_and(|node| self.node(node).in_handshake())
+    }
+
+    /// Whether a member of the cluster has sent a message in the last three seconds.
+    pub fn hears_any_node(&self) -> bool {
+        let mut members = self.nodes.values().filter(|node| !node.in_handshake());
+        members.any(|node| node.data_received_ms > self.now_ms.saturating_sub(3000))
+    }
+
+    /// The number of Pub/Sub messages that this node has sent on the bus.
+    pub fn published_count(&self) -> u64 {
+        let counts = MessageKind::ALL.iter().zip(&self.counters.sent.messages);
+        let published = counts.filter(|((_, word), _)| word.starts_with("publish"));
+        published.map(|(_, count)| count).sum()
+    }
+
     pub(super) fn build_topology(&self) -> Topology {
         let keys: Vec<NodeKey> = self
             .names

@@ -85,9 +85,16 @@ pub(super) fn set_shared_user(
     let (acl, own) = (&cx.node.clients.acl, Some(cx.session.info.id));
     // A change of another node may have arrived a moment ago.
     cx.session.closing |= apply_values(cx.node, &mut recorder.state, own);
+    if !rules
+        .first()
+        .is_some_and(|it| it.eq_ignore_ascii_case(b"reset"))
+    {
+        recorder.check_line(&key_of(name))?;
+    }
     let rules = acl.preview(name, rules, new_users_hear_all(cx));
     let rules = rules.map_err(refused)?;
     let mut changes = unshared_roles(cx.node, &recorder.state, &rules).map_err(refused)?;
+    (changes.iter()).try_for_each(|(role, _)| recorder.check_line(role))?;
     changes.push((key_of(name), Some(rules.into())));
     recorder.record(changes)?;
     cx.session.closing |= apply_values(cx.node, &mut recorder.state, own);
@@ -222,6 +229,7 @@ fn load(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         &node.clients.acl,
         file,
         new_users_hear_all(cx),
+        cx.config.security.requirepass.as_bytes(),
         is_kept,
         changed,
     );

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use eagle_base::config::topic::sharing::why_per_node;
 use eagle_base::config::{Caller, directive};
 use eagle_cluster::NodeFlags;
-use eagle_cluster::sharing::{Key, Kind};
+use eagle_cluster::sharing::{Key, Kind, revocations};
 
 pub(super) const SHARED: Command = Command::new(
     "shared",
@@ -122,8 +122,9 @@ fn unset(cx: &mut Context<'_>, names: &[&[u8]]) -> Outcome {
 fn list(cx: &mut Context<'_>) -> Outcome {
     let catalogue = cluster(cx)?.lock_shared().catalogue().clone();
     let out = &mut *cx.out;
-    out.array(catalogue.iter().count());
-    for ((kind, name), entry) in catalogue.iter() {
+    let values = || (catalogue.iter()).filter(|(key, _)| revocations::user_of(key).is_none());
+    out.array(values().count());
+    for ((kind, name), entry) in values() {
         let is_open = |row: &directive::Directive| !row.flags.has(directive::Flags::SENSITIVE);
         let is_shown = *kind == Kind::Setting && directive::find(name).is_some_and(is_open);
         out.map(6);

@@ -76,6 +76,8 @@ const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
     failover::harmful,
     restricted_login,
     differences,
+    password_conflict,
+    refused_node,
     foreign_nodes,
     archive::damaged,
     archive::snapshot_failed,
@@ -243,6 +245,24 @@ fn clients(case: &Case<'_>) -> Option<Finding> {
         let detail = format!("{count} are connected{port}, and maxclients is {max}.");
         Finding::warning(Reason::MaxclientsNear, detail)
     })
+}
+
+fn password_conflict(_: &Case<'_>) -> Option<Finding> {
+    let detail = format!(
+        "The next start will fail: {}",
+        super::default_password::saved_conflict()?
+    );
+    Some(Finding::warning(Reason::PasswordConflict, detail))
+}
+
+fn refused_node(case: &Case<'_>) -> Option<Finding> {
+    let link = case.node.cluster.as_ref()?.refused_stranger()?;
+    let detail = format!(
+        "The cluster bus has refused the link {link}, whose peer cannot prove the bus secret. Nodes of Redis and Valkey can join only after \
+         CLUSTER ADMIT-FOREIGN."
+    );
+    let is_admitted = super::foreign_nodes::are_admitted(case.node);
+    (!is_admitted).then(|| Finding::warning(Reason::NodeRefused, detail))
 }
 
 fn foreign_nodes(case: &Case<'_>) -> Option<Finding> {

@@ -1,15 +1,16 @@
-//! Tracks shared settings and users that were changed on single nodes: by CONFIG SET, or in a file.
+//! Tracks shared settings, and the password of the default user, if they were changed on single nodes: by CONFIG SET, or in a file.
 //!
 //! Each node reports its own changes in its status. Once all running nodes report the same change, it becomes the shared value, so that
 //! nodes that join later get it too.
 
-use super::{peers, secret};
+use super::{peers, secret, texts};
 use crate::command::service::foreign_nodes;
 use crate::node::Node;
 use bytes::Bytes;
 use eagle_base::config::directive;
 use eagle_base::log::user_data;
-use eagle_cluster::sharing::edits::{DEFAULT_USER, logins};
+use eagle_cluster::sharing::edits::DEFAULT_USER;
+use eagle_cluster::sharing::revocations::{self, admitted};
 use eagle_cluster::sharing::{Key, Keyring, Kind, State};
 use eagle_cluster::{Cluster, NodeId};
 use eagle_metrics::health::listed;
@@ -18,23 +19,51 @@ use xxhash_rust::xxh3::xxh3_64;
 pub(super) const CHANGED_HERE: &str =
     "CONFIG SET has changed it on this node, or an edit of its files";
 
-/// Returns this node's current value of a shared setting or user, if it was changed locally and so differs from the shared value. A user
-/// that this node has removed has the value `None`.
-pub(super) fn own_value(node: &Node, state: &State, key: &Key) -> Option<Option<Vec<u8>>> {
-    let entry = state.catalogue().get(key)?;
-    let shared = entry.value.as_deref();
+/// Returns this node's current value of a shared setting or of the default user, if it differs from the shared value.
+pub(super) fn own_value(node: &Node, state: &State, key: &Key) -> Option<Vec<u8>> {
     if key.0 == Kind::Setting {
+        let shared = state.catalogue().get(key)?.value.as_deref()?;
         let own = node.config.snapshot().show(directive::find(&key.1)?);
-        return (own != shared?).then_some(Some(own));
+        return (own != shared).then_some(own);
     }
-    let is_later = state.edits.is_later(key, entry.version);
-    if !is_later && *key != DEFAULT_USER {
-        return None;
+    // Different releases and dialects write the rules differently, so only the logins are compared.
+    let shared =
+        (*key == DEFAULT_USER).then(|| revocations::rules_of(state.catalogue(), key))??;
+    let own = node.clients.acl.rules_of(&key.1)?;
+    (admitted(Some(&own)) != admitted(shared.as_deref())).then_some(own)
+}
+
+/// Sentences for the health report on the lines of users that are not in force.
+fn of_lines(node: &Node, state: &mut State) -> Vec<String> {
+    let (is_sure, (edits, catalogue)) = (state.has_agreed, state.edits_and_catalogue());
+    let differs = |key: &Key, rules: &[u8]| {
+        catalogue.get(key).is_some() && node.clients.acl.rules_of(&key.1).as_deref() != Some(rules)
+    };
+    if is_sure {
+        edits.keep_conflicts(differs);
     }
-    // Different releases and dialects write the rules differently. So unless a file was changed, only the logins are compared.
-    let own = node.clients.acl.rules_of(&key.1);
-    let is_edited = is_later && own.as_deref() != shared;
-    (is_edited || logins(own.as_deref()) != logins(shared)).then_some(own)
+    let named = |key: &Key| {
+        let (place, name) = (texts::known().place_of_user(&key.1), key.1.escape_ascii());
+        place.map_or_else(|| name.to_string(), |place| format!("{name} ({place})"))
+    };
+    let conflicts = edits.new_lines().filter(|(key, rules)| differs(key, rules));
+    let conflicts = Vec::from_iter(conflicts.map(|(key, _)| named(key)));
+    let held = Vec::from_iter(edits.held().filter(|key| **key != DEFAULT_USER).map(named));
+    let mut sentences = Vec::new();
+    if !conflicts.is_empty() {
+        sentences.push(format!(
+            "The cluster has other rules than the line of {}. The cluster's rules hold, and a revoked login stays revoked. Correct the \
+             line, or change the user by ACL SETUSER.",
+            listed(&conflicts)
+        ));
+    }
+    if !held.is_empty() {
+        sentences.push(format!(
+            "This node's files have a revoked login of {}, which stays revoked. Correct the files, or grant it by ACL SETUSER.",
+            listed(&held)
+        ));
+    }
+    sentences
 }
 
 /// A digest of the names and passwords with which clients can log in, without those of the default user.
@@ -54,8 +83,8 @@ pub(super) fn digest_of_logins(node: &Node) -> u64 {
 
 /// Returns the text with which this node tells other nodes that it has changed a value locally. The text has a short digest of the value,
 /// so that different changes can be told apart.
-pub(super) fn describe(value: Option<&[u8]>) -> String {
-    let digest = value.map_or(0, xxh3_64) >> 40;
+pub(super) fn describe(value: &[u8]) -> String {
+    let digest = xxh3_64(value) >> 40;
     format!("{CHANGED_HERE} (digest {digest:06x})")
 }
 
@@ -76,9 +105,9 @@ pub(super) fn settle(node: &Node, cluster: &Cluster, state: &mut State) -> Vec<S
                 .report_of(id)
                 .is_some_and(|it| it.is_current && it.problems.contains(&line))
         };
-        let own = own_value(node, state, key).filter(|own| describe(own.as_deref()) == *why);
+        let own = own_value(node, state, key).filter(|own| describe(own) == *why);
         match own.filter(|_| running.as_ref().is_some_and(|ids| ids.iter().all(has_it))) {
-            Some(own) => agreed.push((key.clone(), own.map(Bytes::from))),
+            Some(own) => agreed.push((key.clone(), Some(Bytes::from(own)))),
             None => names.push(name),
         }
     }
@@ -114,18 +143,7 @@ pub(super) fn settle(node: &Node, cluster: &Cluster, state: &mut State) -> Vec<S
             "Other users or passwords can log in at {others}. Compare ACL LIST."
         ));
     }
-    let held = state.edits.held().filter(|(key, _, since_ms)| {
-        let shared = state.catalogue().get(key);
-        **key != DEFAULT_USER && shared.is_none_or(|it| it.version.time_ms < *since_ms)
-    });
-    let held = Vec::from_iter(held.map(|(key, ..)| key.1.escape_ascii().to_string()));
-    if !held.is_empty() {
-        sentences.push(format!(
-            "An earlier version of this node's files has a revoked login of {}, which stays revoked. Correct the files, or grant it by \
-             ACL SETUSER.",
-            listed(&held)
-        ));
-    }
+    sentences.extend(of_lines(node, state));
     if let Some(first) = state.missing_roles.first() {
         sentences.push(format!(
             "{first}. Create the role by ACL SETROLE, or take it from its holders."
@@ -155,7 +173,10 @@ pub(super) fn of_password(
                 .to_owned(),
         );
     }
-    let waits = keyring.is_changing() && !foreign_nodes::are_admitted(node);
+    let closes_late = secret::closes_late(node, keyring);
+    let waits = keyring.is_changing()
+        && !foreign_nodes::are_admitted(node)
+        && (!closes_late || state.passwords.has_any_data());
     let wants_other = |id: &NodeId| !state.passwords.wants_same_secret(id);
     if waits && let Some(others) = nodes_with(cluster, wants_other) {
         let admitted = match keyring.is_open() {
@@ -164,6 +185,10 @@ pub(super) fn of_password(
         };
         sentences.push(match keyring.wanted().is_empty() {
             true => format!("This node has no password any more, unlike {others}."),
+            false if closes_late => format!(
+                "The cluster bus admits everybody, because {others} cannot prove the secret that this node derives from its password. \
+                 That needs a running EagleDB from 0.7.0 on, with the same password. `cluster-bus-secret \"\"` accepts an open bus."
+            ),
             false => format!(
                 "The new bus secret has not reached {others}, so the cluster bus still admits {admitted}."
             ),

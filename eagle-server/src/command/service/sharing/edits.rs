@@ -2,16 +2,17 @@
 
 use super::values::{apply_user, is_on};
 use super::{differences, secret, texts};
+use crate::command::service::default_password;
 use crate::node::Node;
 use crate::session::ClientInfo;
 use bytes::Bytes;
-use eagle_base::clock::unix_ms;
+use eagle_base::config::Caller;
 use eagle_base::config::texts::ROLE;
-use eagle_base::config::{Caller, directive};
+use eagle_base::config::topic::preset::Preset;
 use eagle_base::log::user_data;
 use eagle_cluster::Cluster;
-use eagle_cluster::sharing::edits::{DEFAULT_USER, Edits, Occasion, PASSWORD, Reading, Values};
-use eagle_cluster::sharing::{Catalogue, Key, Kind, State, file};
+use eagle_cluster::sharing::edits::{DEFAULT_USER, Edits, PASSWORD, Reading, Values};
+use eagle_cluster::sharing::{Kind, State};
 use parking_lot::MutexGuard;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -23,9 +24,10 @@ fn path(node: &Node) -> PathBuf {
     Path::new(&config.process.dir).join(format!("{}.edits", config.cluster.cluster_config_file))
 }
 
-/// Whether the node remembers its files: if it shares, or if its bus secret follows its password.
+/// Whether the node remembers its files: if it shares, or if a preset would let it share once it has a password.
 fn are_tracked(node: &Node) -> bool {
-    node.cluster.is_some() && (is_on(node) || secret::follows_password(node))
+    let has_preset = node.config.load().preset.preset != Preset::None;
+    node.cluster.is_some() && (is_on(node) || has_preset && secret::follows_password(node))
 }
 
 fn tracked(node: &Node) -> Option<MutexGuard<'_, State>> {
@@ -37,10 +39,13 @@ fn has_acl_file(node: &Node) -> bool {
     !node.config.load().security.aclfile.is_empty()
 }
 
-fn store(node: &Node, state: &mut State) {
-    let path = path(node);
-    let stored = state.edits.store(&path);
-    note_stored(&mut state.edits_error, &path, stored);
+/// Writes the memory to its file, if it has changed or the last write has failed.
+pub(super) fn store(node: &Node, state: &mut State) {
+    let (path, bytes) = (path(node), state.edits.bytes());
+    let hash = xxh3_64(&bytes);
+    if std::mem::replace(&mut state.stored_edits, hash) != hash || state.edits_error.is_some() {
+        note_stored(&mut state.edits_error, &path, Edits::store(&path, &bytes));
+    }
 }
 
 /// Keeps the error of a write for the health report, and logs it once.
@@ -55,14 +60,6 @@ pub(super) fn note_stored(kept: &mut Option<String>, path: &Path, stored: io::Re
     *kept = error;
 }
 
-/// Remembers the rules of the shared users. Call this when the shared values have changed.
-pub(super) fn note_shared(node: &Node, state: &mut State) {
-    let (edits, catalogue) = state.edits_and_catalogue();
-    if edits.note_shared(catalogue) {
-        store(node, state);
-    }
-}
-
 /// Repeats a write that has failed. Returns the error if it fails again.
 pub(super) fn store_again(node: &Node, state: &mut State) -> Option<String> {
     if state.edits_error.is_some() {
@@ -71,19 +68,19 @@ pub(super) fn store_again(node: &Node, state: &mut State) -> Option<String> {
     state.edits_error.clone()
 }
 
-/// Loads the stored memory. Returns the record of release 0.5.0, if that is what the file has.
-pub(super) fn open(node: &Node, state: &mut State) -> Option<Catalogue> {
+/// Loads the stored memory. Call this after the shared values were loaded.
+pub(super) fn open(node: &Node, state: &mut State) {
     let path = path(node);
-    let bytes = std::fs::read(&path).unwrap_or_default();
-    if let Some(edits) = Edits::of_file(&bytes) {
-        state.edits = edits;
-        return None;
-    }
-    let warn = |_: &String| {
-        let path = path.display();
-        tracing::warn!("{path} cannot be read, so shared values win over this node's files");
+    let Ok(bytes) = std::fs::read(&path) else {
+        return;
     };
-    file::read(&path, "values").inspect_err(warn).ok()
+    match Edits::of_file(&bytes, state.catalogue()) {
+        Some(edits) => state.edits = edits,
+        None => {
+            let path = path.display();
+            tracing::warn!("{path} cannot be read, so shared values win over this node's files");
+        }
+    }
 }
 
 fn values(node: &Node) -> Values {
@@ -98,124 +95,69 @@ fn values(node: &Node) -> Values {
     users.chain([(PASSWORD, password)]).collect()
 }
 
-fn with_reading<T>(
-    node: &Node,
-    kind: Kind,
-    values: &Values,
-    now_ms: u64,
-    work: impl FnOnce(&Reading) -> T,
-) -> T {
-    let (known, is_acl_file) = (texts::known(), kind == Kind::User && has_acl_file(node));
+fn with_reading<T>(node: &Node, values: &Values, work: impl FnOnce(&Reading) -> T) -> T {
+    let known = texts::known();
     work(&Reading {
-        kind,
-        texts: match is_acl_file {
-            true => &known.acl_file,
-            false => &known.configuration,
-        },
-        is_acl_file,
+        texts: &known.configuration,
+        acl_file: has_acl_file(node).then_some(&known.acl_file.main),
         values,
-        now_ms,
+        shares: is_on(node),
     })
 }
 
-fn read(
-    node: &Node,
-    state: &mut State,
-    kind: Kind,
-    values: &Values,
-    occasion: Occasion,
-    now_ms: u64,
-) {
-    let serves = |cluster: &Arc<Cluster>| !cluster.topology().serving().is_empty();
-    let occasion = match node.cluster.as_ref().is_some_and(serves) {
-        true => occasion,
-        false => Occasion::Newcomer,
-    };
-    let (edits, catalogue) = state.edits_and_catalogue();
-    edits.note_shared(catalogue);
-    let changed = with_reading(node, kind, values, now_ms, |it| {
-        edits.read(it, occasion, catalogue)
-    });
-    for key in changed {
-        let Some(shared) = catalogue.get(&key) else {
-            continue;
-        };
-        let (kind, name) = (kind.word(), user_data(key.1.escape_ascii()));
-        match edits.is_later(&key, shared.version) {
-            true => tracing::warn!(
-                "The {kind} '{name}' was changed in this node's configuration after it was shared, so that change wins"
-            ),
-            false => tracing::warn!(
-                "This node's configuration has an older state of the {kind} '{name}', so the shared value stays in force"
-            ),
-        }
+/// Decides on the files that were just read. Call this before the shared values are applied.
+fn read(node: &Node, state: &mut State, end: &mut impl FnMut(&Arc<ClientInfo>)) {
+    // The files of a node that belongs to no cluster yet are no change of the cluster that it joins.
+    if (node.cluster.as_ref()).is_some_and(|it| it.topology().serving().is_empty()) {
+        state.edits = Edits::default();
     }
-}
-
-/// Gives users their last rules, where an old line would bring back a password.
-fn hold_users(
-    node: &Node,
-    state: &mut State,
-    values: &Values,
-    end: &mut impl FnMut(&Arc<ClientInfo>),
-) {
-    if !is_on(node) {
-        state.edits.release(values);
+    let (values, (edits, catalogue)) = (values(node), state.edits_and_catalogue());
+    for (_, name) in with_reading(node, &values, |reading| edits.read(reading, catalogue)) {
+        let name = user_data(name.escape_ascii());
+        tracing::warn!(
+            "A file has replaced the one that CONFIG REWRITE wrote, and lacks the shared user '{name}'. That user stays; ACL DELUSER \
+             deletes it"
+        );
     }
-    for ((_, name), rules, _) in state.edits.held() {
-        if let Err(why) = apply_user(node, name, rules.map(|rules| &rules[..]), end) {
-            let text = format!("'{}': {why}", name.escape_ascii());
-            tracing::warn!(
-                "Can't restore the last rules of the user {}",
-                user_data(text)
-            );
-        }
-    }
-}
-
-/// Decides on the files that the node has started with. Call this before the shared values are applied.
-pub(super) fn start(node: &Node, state: &mut State, recorded: Option<Catalogue>) {
-    if !are_tracked(node) {
-        return;
-    }
-    let (values, now_ms) = (values(node), unix_ms());
-    for kind in [Kind::User, Kind::Setting] {
-        read(node, state, kind, &values, Occasion::Start, now_ms);
-    }
-    if let Some(recorded) = recorded {
-        // The digest of a user depended on the dialect, so only a missing user is certain.
-        let settings = node.config.snapshot();
-        let is_changed = |key: &Key, digest: &[u8]| match directive::find(&key.1) {
-            _ if key.0 == Kind::User => !values.contains_key(key),
-            row => row.is_some_and(|row| xxh3_64(&settings.show(row)).to_be_bytes() != digest),
-        };
-        state.edits.take_over(&recorded, is_changed, now_ms);
-    }
-    let password = state.edits.password().cloned().unwrap_or_default();
-    if password != values[&PASSWORD] {
+    let password = edits.password().cloned().unwrap_or_default();
+    let is_outdated = password != values[&PASSWORD];
+    if is_outdated {
         tracing::warn!(
             "This node's configuration has an outdated `requirepass`, so the node keeps the later one. Write that into the configuration"
         );
         set_password(node, &password);
-        // The files have the say on the default user, unless its password wins below.
-        let _ = apply_user(
-            node,
-            &DEFAULT_USER.1,
-            Some(&values[&DEFAULT_USER]),
-            &mut |_| (),
-        );
     }
-    hold_users(node, state, &values, &mut |_| ());
-    let has_it = || {
-        let user = node.clients.acl.authenticate(&DEFAULT_USER.1, &password);
-        user.is_some_and(|user| user.is_open() == password.is_empty())
-    };
-    if state.edits.password_wins(None, has_acl_file(node))
-        && (password != values[&PASSWORD] || !has_it())
-    {
-        node.clients.acl.set_default_password(&password);
+    // A new `requirepass` has replaced the default user's passwords, so that user gets its rules again too.
+    for key in edits.held().chain(is_outdated.then_some(&DEFAULT_USER)) {
+        let rules = edits.last_rules(key).map(|rules| &rules[..]);
+        if let Err(why) = apply_user(node, &key.1, rules, end) {
+            let text = user_data(format!("'{}': {why}", key.1.escape_ascii()));
+            tracing::warn!("Can't restore the last rules of the user {text}");
+        }
     }
-    store(node, state);
+    excuse_conflict(node, state);
+}
+
+/// The files may give the default user two different passwords if the node knows which one is the later.
+fn excuse_conflict(node: &Node, state: &State) {
+    let is_shared = is_on(node) && state.catalogue().get(&DEFAULT_USER).is_some();
+    if is_shared || state.edits.held().any(|key| *key == DEFAULT_USER) {
+        default_password::excuse_conflict();
+    }
+}
+
+/// Decides on the files that the node has started with. Fails if they give the default user two passwords.
+pub(super) fn start(node: &Node, state: &mut State) -> Result<(), String> {
+    if are_tracked(node) {
+        read(node, state, &mut |_| ());
+    }
+    if let Some(conflict) = default_password::saved_conflict() {
+        return Err(conflict);
+    }
+    if are_tracked(node) {
+        store(node, state);
+    }
+    Ok(())
 }
 
 fn set_password(node: &Node, password: &[u8]) {
@@ -228,21 +170,36 @@ fn set_password(node: &Node, password: &[u8]) {
 /// Call this when ACL LOAD has replaced the users, and before the shared values are applied again.
 pub(super) fn note_loaded(node: &Node, state: &mut State, end: &mut impl FnMut(&Arc<ClientInfo>)) {
     if are_tracked(node) {
-        let values = values(node);
-        read(
-            node,
-            state,
-            Kind::User,
-            &values,
-            Occasion::Command,
-            unix_ms(),
-        );
-        hold_users(node, state, &values, end);
-        if state.edits.password_wins(None, true) {
-            node.clients.acl.set_default_password(&values[&PASSWORD]);
-        }
+        read(node, state, end);
         store(node, state);
     }
+}
+
+/// Publishes the removed and disabled lines of shared users. Call this only after the node has heard from the cluster.
+pub(super) fn publish(node: &Node, cluster: &Cluster, state: &mut State) {
+    let Some(changes) = state.edits.withdrawals(state.catalogue()) else {
+        return;
+    };
+    let topology = cluster.topology();
+    let myself = topology.node(topology.myself()).id;
+    // If this fails, the users stay revoked at this node, and the next call tries again.
+    if state
+        .record_without_grants(myself, changes.clone())
+        .is_err()
+    {
+        return;
+    }
+    for ((_, name), rules) in changes {
+        let (name, verb) = (
+            user_data(name.escape_ascii()),
+            rules.map_or("removed", |_| "disabled"),
+        );
+        tracing::warn!(
+            "The user '{name}' was {verb} in this node's files, so it is {verb} on all nodes"
+        );
+    }
+    state.edits.end_withdrawals();
+    store(node, state);
 }
 
 /// Forgets the shared values and this node's own changes, when it leaves its cluster.
@@ -252,6 +209,8 @@ pub(in crate::command) fn leave(node: &Node, cluster: &Cluster) {
     if are_tracked(node) {
         store(node, &mut state);
     }
+    drop(state);
+    secret::leave(node, cluster);
 }
 
 /// Call this after CONFIG SET `requirepass`.
@@ -264,7 +223,12 @@ pub(in crate::command) fn note_password(node: &Node) {
 fn note_present_password(node: &Node, state: &mut State) {
     let (edits, catalogue) = state.edits_and_catalogue();
     let password = &node.config.load().security.requirepass;
-    edits.set_password(password.as_bytes(), unix_ms(), catalogue);
+    let rules = node
+        .clients
+        .acl
+        .rules_of(&DEFAULT_USER.1)
+        .unwrap_or_default();
+    edits.set_password(password.as_bytes(), &rules, catalogue);
     store(node, state);
 }
 
@@ -276,7 +240,9 @@ pub(super) fn agree_on_password(node: &Node, state: &mut State) {
         );
         set_password(node, password);
         note_present_password(node, state);
-    } else if state.edits.forget_former_passwords() {
+    } else {
+        let (edits, catalogue) = state.edits_and_catalogue();
+        edits.note_agreement(catalogue);
         store(node, state);
     }
 }
@@ -286,25 +252,34 @@ pub(in crate::command) fn former_passwords(node: &Node) -> Vec<Bytes> {
     tracked(node).map_or_else(Vec::new, |state| state.edits.former_passwords().to_vec())
 }
 
-fn note_written(node: &Node, state: &mut State, kinds: &[Kind]) {
+fn note_written(node: &Node, state: &mut State) {
     let settings = state.catalogue().of_kind(Kind::Setting).map(|(key, _)| key);
     let own = settings.filter(|key| differences::own_value(node, state, key).is_some());
     let (own, values) = (Vec::from_iter(own.cloned()), values(node));
-    for &kind in kinds {
-        with_reading(node, kind, &values, unix_ms(), |reading| {
-            state.edits.written(reading, |key| own.contains(key));
-        });
-    }
+    let (edits, catalogue) = state.edits_and_catalogue();
+    with_reading(node, &values, |reading| {
+        edits.written(reading, catalogue, |key| own.contains(key));
+    });
+    excuse_conflict(node, state);
     store(node, state);
+}
+
+/// Call this when the ACL file has been loaded or saved.
+pub(super) fn note_acl_file(node: &Node, file: &str) {
+    texts::note_acl_file(file);
+    default_password::note_saved(
+        None,
+        Some(Arc::clone(&node.clients.acl.default_user().user())),
+    );
 }
 
 /// ACL SAVE.
 pub(in crate::command) fn save_users(node: &Node, file: &str) -> io::Result<()> {
     let mut state = tracked(node);
     node.clients.acl.save(file)?;
-    texts::note_acl_file(file);
+    note_acl_file(node, file);
     if let Some(state) = &mut state {
-        note_written(node, state, &[Kind::User]);
+        note_written(node, state);
     }
     Ok(())
 }
@@ -319,17 +294,14 @@ pub(in crate::command) fn rewrite(
 ) -> io::Result<()> {
     let mut state = tracked(node);
     let mut unsaved = texts::rewrite(node, file, forces_all, keeps_options)?;
+    default_password::note_saved(Some(&node.config.load().security.requirepass), None);
     if let Some(state) = &mut state {
-        let kinds: &[Kind] = match has_acl_file(node) {
-            true => &[Kind::Setting],
-            false => &[Kind::User, Kind::Setting],
-        };
-        note_written(node, state, kinds);
+        note_written(node, state);
         unsaved.retain(|(name, _)| {
             let key = (Kind::User, Bytes::copy_from_slice(name));
             let is_shared = is_on(node) && state.catalogue().get(&key).is_some();
-            let is_kept = key == DEFAULT_USER && state.edits.password_wins(None, false);
-            !(is_shared || is_kept || state.edits.held().any(|(held, ..)| *held == key))
+            let last = state.edits.last_rules(&key).map(|rules| rules.to_vec());
+            !is_shared && last != node.clients.acl.rules_of(name)
         });
     }
     match unsaved.first() {

@@ -2,6 +2,15 @@
 
 use eagle_cluster::{Cluster, NodeFlags, NodeId};
 
+/// Returns all other nodes.
+pub(super) fn known(cluster: &Cluster) -> Vec<NodeId> {
+    let topology = cluster.topology();
+    let others = topology
+        .nodes()
+        .filter(|(index, _)| *index != topology.myself());
+    others.map(|(_, node)| node.id).collect()
+}
+
 /// Returns the other nodes that are not marked as failed. Returns `None` if there are other nodes and all are marked as failed, because
 /// this node may then be the one that is cut off.
 pub(super) fn running(cluster: &Cluster) -> Option<Vec<NodeId>> {

@@ -112,8 +112,7 @@ pub(super) fn note_users(node: &Node, state: &mut State) {
 pub(super) fn warn_of_missing(node: &Node) {
     let known = texts::known();
     for missing in missing_roles(&node.clients.acl) {
-        let mut all = [&known.configuration, &known.acl_file].into_iter();
-        if let Some(place) = all.find_map(|texts| texts.place_of_user(&missing.user)) {
+        if let Some(place) = known.place_of_user(&missing.user) {
             tracing::warn!("{place}: {}, and so grants nothing", user_data(missing));
         }
     }

@@ -1,5 +1,8 @@
-//! Keeps the secrets of the cluster bus in step with the configuration and with the other nodes, by the rules of [`Keyring`]. A preset
-//! derives the secret from the password. The node saves its secrets in a file, so that a change goes on after a restart.
+//! Keeps the secrets of the cluster bus in step with the configuration and with the other nodes, by the rules of [`Keyring`]. By
+//! default the secret is derived from the password. The node saves its secrets in a file, so that a change goes on after a restart.
+//!
+//! With a preset and `requirepass`, the bus requires that secret from the first start on. Otherwise the cluster may have nodes that cannot
+//! prove it, or may be about to get some. So the bus *closes late*: when the cluster has data, and all known nodes prove the secret.
 
 use super::{edits, peers, texts};
 use crate::command::service::foreign_nodes;
@@ -14,12 +17,14 @@ use eagle_cluster::Cluster;
 use eagle_cluster::bus::secret::Secrets;
 use eagle_cluster::sharing::Keyring;
 use eagle_cluster::sharing::edits::DEFAULT_USER;
+use eagle_cluster::state::ClusterState;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const DIRECTIVES: &[&str] = &[
     "requirepass",
+    "masterauth",
     "cluster-bus-secret",
     "cluster-bus-second-secret",
     "cluster-bus-secret-required",
@@ -28,31 +33,33 @@ const DIRECTIVES: &[&str] = &[
 /// When peers have rejected this node's proof this many times, the node concludes that they have changed the secret without it.
 const REJECTIONS_MAX: u64 = 10;
 
-/// Makes the defaults that a preset derives from `requirepass` follow CONFIG SET.
+/// Makes the defaults that are derived from the passwords follow CONFIG SET.
 pub(crate) fn follow_password(node: &Arc<Node>) {
     let is_named = |name| texts::known().configuration.names(name);
     let named = ["cluster-bus-secret", "cluster-sharing"].map(is_named);
     node.peers.bus_secrets.lock().is_named = named[0];
-    node.config.on_apply(&["requirepass"], move |change| {
-        let is_set = |name: &str| change.directives.iter().any(|it| it.name == name);
-        let (old, new) = (change.old, &mut *change.new);
-        let (before, after) = (old.implied(), new.implied());
-        let masterauth = |config: &Config| config.replication.masterauth.clone();
-        if !is_set("masterauth") && masterauth(old) == masterauth(&before) {
-            new.replication.masterauth = masterauth(&after);
-        }
-        let must_stay =
-            secret_of(&after).is_empty() && new.bus_secret.cluster_bus_port_protected_mode;
-        if is_set("cluster-bus-secret") || !is_derived(old, named[0]) || must_stay {
-            return Ok(());
-        }
-        new.bus_secret.cluster_bus_secret = secret_of(&after).clone();
-        let shares = |config: &Config| config.sharing.cluster_sharing;
-        if !named[1] && !is_set("cluster-sharing") && shares(old) == shares(&before) {
-            new.sharing.cluster_sharing = shares(&new.implied());
-        }
-        Ok(())
-    });
+    node.config
+        .on_apply(&["requirepass", "masterauth"], move |change| {
+            let is_set = |name: &str| change.directives.iter().any(|it| it.name == name);
+            let (old, new) = (change.old, &mut *change.new);
+            let before = old.implied();
+            let masterauth = |config: &Config| config.replication.masterauth.clone();
+            if !is_set("masterauth") && masterauth(old) == masterauth(&before) {
+                new.replication.masterauth = masterauth(&new.implied());
+            }
+            let after = new.implied();
+            let must_stay =
+                secret_of(&after).is_empty() && new.bus_secret.cluster_bus_port_protected_mode;
+            if is_set("cluster-bus-secret") || !is_derived(old, named[0]) || must_stay {
+                return Ok(());
+            }
+            new.bus_secret.cluster_bus_secret = secret_of(&after).clone();
+            let shares = |config: &Config| config.sharing.cluster_sharing;
+            if !named[1] && !is_set("cluster-sharing") && shares(old) == shares(&before) {
+                new.sharing.cluster_sharing = shares(&new.implied());
+            }
+            Ok(())
+        });
 }
 
 /// Applies the bus secrets now, and again whenever the configuration changes. Call this before the first bus link is opened.
@@ -60,8 +67,9 @@ pub(super) fn start(node: &Arc<Node>, cluster: &Cluster) {
     let config = node.config.snapshot();
     let stored = std::fs::read(file(&config)).ok();
     let stored = stored.and_then(|bytes| Keyring::of_stored(&bytes));
-    let keyring = stored.unwrap_or_else(|| Keyring::new(secret_of(&config).clone()));
-    node.peers.bus_secrets.lock().keyring = keyring;
+    let mut held = node.peers.bus_secrets.lock();
+    held.keyring = stored.unwrap_or_else(|| first_keyring(&config, held.is_named));
+    drop(held);
     apply(node, cluster, &config, false);
     let weak = Arc::downgrade(node);
     node.config.on_apply(DIRECTIVES, move |change| {
@@ -85,18 +93,54 @@ fn secret_of(config: &Config) -> &Secret {
     &config.bus_secret.cluster_bus_secret
 }
 
-/// Whether the bus secret is what a preset makes of the password. Without a password that is none, unless the directive `is_named`.
+/// Whether the bus secret is what the node derives from the password. Without a password that is none, unless the directive `is_named`.
 fn is_derived(config: &Config, is_named: bool) -> bool {
-    config.preset.preset != Preset::None
-        && config.cluster.cluster_enabled
+    config.cluster.cluster_enabled
         && !(is_named && secret_of(config).is_empty())
         && secret_of(config) == secret_of(&config.implied())
 }
 
 pub(super) fn follows_password(node: &Node) -> bool {
     let is_named = node.peers.bus_secrets.lock().is_named;
-    node.config.load().preset.preset != Preset::None
-        && is_derived(&node.config.snapshot(), is_named)
+    is_derived(&node.config.snapshot(), is_named)
+}
+
+fn may_close_late(config: &Config, is_named: bool) -> bool {
+    let is_strict = config.preset.preset != Preset::None && !config.security.requirepass.is_empty()
+        || config.bus_secret.cluster_bus_port_protected_mode;
+    !is_strict && !is_named && !secret_of(config).is_empty()
+}
+
+/// Whether the bus is still open, and waits for data and for all nodes.
+pub(super) fn closes_late(node: &Node, keyring: &Keyring) -> bool {
+    let is_named = node.peers.bus_secrets.lock().is_named;
+    keyring.is_open() && may_close_late(&node.config.load(), is_named)
+}
+
+/// Whether this node has keys, or has published a message since it last left a cluster.
+pub(super) fn has_data(node: &Node, cluster: &Cluster) -> bool {
+    let published = cluster.look(ClusterState::published_count);
+    !node.keyspace.is_empty() || published > node.peers.bus_secrets.lock().published_before
+}
+
+/// The secrets of a node that is in no cluster yet.
+fn first_keyring(config: &Config, is_named: bool) -> Keyring {
+    match may_close_late(config, is_named) {
+        true => Keyring::default(),
+        false => Keyring::new(secret_of(config).clone()),
+    }
+}
+
+/// Opens a bus that has closed late, because the node has left its cluster.
+pub(super) fn leave(node: &Node, cluster: &Cluster) {
+    node.config.between_changes(|| {
+        let published = cluster.look(ClusterState::published_count);
+        let (config, mut held) = (node.config.snapshot(), node.peers.bus_secrets.lock());
+        (held.keyring, held.published_before) = (first_keyring(&config, held.is_named), published);
+        drop(held);
+        apply(node, cluster, &config, false);
+    });
+    node.wake_background();
 }
 
 pub(super) fn keyring(node: &Node) -> Keyring {
@@ -127,11 +171,12 @@ pub(in crate::command) fn apply(node: &Node, cluster: &Cluster, config: &Config,
     let (wanted, second) = (secret_of(config), &configured.cluster_bus_second_secret);
     let mut held = node.peers.bus_secrets.lock();
     let is_derived = is_derived(config, held.is_named);
+    let closes_late = held.keyring.is_open() && may_close_late(config, held.is_named);
     let keyring = &mut held.keyring;
     // A secret that somebody has named is turned on and off by `cluster-bus-secret-required`.
     let is_toggled = !is_derived && (wanted.is_empty() || keyring.is_open());
     let is_alone = cluster.topology().nodes().count() == 1;
-    match switches || is_toggled || is_alone || !second.is_empty() {
+    match switches || is_toggled || is_alone && !closes_late || !second.is_empty() {
         true => *keyring = Keyring::new(wanted.clone()),
         false => keyring.want(wanted),
     }
@@ -148,7 +193,9 @@ pub(in crate::command) fn apply(node: &Node, cluster: &Cluster, config: &Config,
 
 fn store_keyring(held: &mut BusSecrets, config: &Config) {
     let (path, keyring) = (file(config), &held.keyring);
-    let is_needed = keyring.is_changing() || is_derived(config, held.is_named);
+    // Without the file, a preset would require a first password at once.
+    let is_telling = config.preset.preset != Preset::None || !keyring.is_open();
+    let is_needed = keyring.is_changing() || is_telling && is_derived(config, held.is_named);
     let stored = is_needed.then(|| keyring.stored());
     edits::note_stored(&mut held.store_error, &path, store(&path, stored.as_ref()));
 }
@@ -181,23 +228,37 @@ pub(super) fn follow(node: &Node, cluster: &Cluster, before: &Keyring) {
     if !before.is_changing() {
         return;
     }
-    let peers = peers::running(cluster).map(|ids| {
+    let closes_late = closes_late(node, before);
+    let may_end = !closes_late || cluster.lock_shared().passwords.has_any_data();
+    let awaited = match closes_late {
+        true => Some(peers::known(cluster)),
+        false => peers::running(cluster),
+    };
+    let peers = awaited.map(|ids| {
         let passwords = &cluster.lock_shared().passwords;
         cluster.secret_peers(&ids, passwords, before.wanted().is_empty())
     });
     let is_refused = cluster.count_rejections() >= REJECTIONS_MAX;
     node.config.between_changes(|| {
         let mut held = node.peers.bus_secrets.lock();
-        let keyring = &mut held.keyring;
-        if keyring != before || !keyring.advance(peers.as_deref(), is_refused, steady_ms()) {
+        let mut next = before.clone();
+        let has_advanced = next.advance(peers.as_deref(), is_refused, steady_ms());
+        if held.keyring != *before || !next.is_changing() && !may_end {
             return;
         }
-        match keyring.is_changing() {
+        held.keyring = next;
+        if !has_advanced {
+            return;
+        }
+        match held.keyring.is_changing() {
             true if is_refused => tracing::warn!(
                 "Other nodes refuse this node's bus secret, so it proves another one that it has"
             ),
             true => tracing::warn!(
                 "All running nodes accept the new bus secret, so this node proves it now"
+            ),
+            false if closes_late => tracing::warn!(
+                "The cluster bus now admits only nodes that have the password. Nodes of Redis or Valkey need CLUSTER ADMIT-FOREIGN"
             ),
             false => tracing::warn!("The change of the bus secret has ended"),
         }

@@ -14,17 +14,25 @@ use xxhash_rust::xxh3::xxh3_64;
 use zeroize::Zeroizing;
 
 #[derive(Default)]
-pub(super) struct Known {
+pub(in crate::command) struct Known {
     pub configuration: Texts,
     pub acl_file: Texts,
     /// Digests of the rules that the users of included files and of the command line had at the start.
     other_users: BTreeMap<Vec<u8>, u64>,
 }
 
+impl Known {
+    /// The file and the line that define a user.
+    pub fn place_of_user(&self, name: &[u8]) -> Option<String> {
+        let mut all = [&self.configuration, &self.acl_file].into_iter();
+        all.find_map(|texts| texts.place_of_user(name))
+    }
+}
+
 static KNOWN: Mutex<Option<Known>> = Mutex::new(None);
 
 /// Lock the shared values before, and the configuration after.
-pub(super) fn known() -> MappedMutexGuard<'static, Known> {
+pub(in crate::command) fn known() -> MappedMutexGuard<'static, Known> {
     MutexGuard::map(KNOWN.lock(), Option::get_or_insert_default)
 }
 
@@ -38,16 +46,8 @@ pub(crate) fn is_configured(directive: &str) -> bool {
 }
 
 /// Call this when the users of the configuration have been created.
-pub(crate) fn note_declared(acl: &Acl, requirepass: &[u8]) {
+pub(crate) fn note_declared(acl: &Acl) {
     let known = &mut *known();
-    let has_it =
-        acl.authenticate(b"default", requirepass).is_some() && !acl.default_user().is_open();
-    if known.configuration.is_default_user_outdated() && !has_it {
-        tracing::warn!(
-            "`requirepass` was edited after CONFIG REWRITE, so it replaces the password in the line `user default`"
-        );
-        acl.set_default_password(requirepass);
-    }
     let names = known.configuration.others.iter();
     for name in names.flat_map(|text| text.users.keys()) {
         let rules = acl.rules_of(name).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! Shared users and settings.
 
 use super::differences::{self, CHANGED_HERE};
-use super::{edits, texts};
+use super::edits;
 use crate::command::request::context::Context;
 use crate::command::request::errors::{CommandError, one_line};
 use crate::node::Node;
@@ -12,10 +12,10 @@ use eagle_base::config::topic::sharing::why_per_node;
 use eagle_base::config::{Caller, directive};
 use eagle_base::log::user_data;
 use eagle_cluster::NodeId;
-use eagle_cluster::sharing::edits::{DEFAULT_USER, PASSWORD, Precedence};
-use eagle_cluster::sharing::{Change, Key, Kind, State, Version};
+use eagle_cluster::sharing::edits::DEFAULT_USER;
+use eagle_cluster::sharing::{Change, Key, Kind, State};
 use parking_lot::MutexGuard;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(super) fn is_on(node: &Node) -> bool {
@@ -57,9 +57,27 @@ impl<'a> Recorder<'a> {
 
     /// Stores the changes, and has them sent to the other nodes.
     pub fn record(&mut self, changes: Vec<Change>) -> Result<(), CommandError> {
-        let recorded = self.state.record(self.myself, changes);
-        recorded.map_err(|why| CommandError::owned(format!("ERR {}", one_line(why.as_bytes()))))
+        self.state.record(self.myself, changes).map_err(unrecorded)
     }
+
+    /// Fails if a change of `key` would publish its line, and this node has not yet heard whether the cluster has other rules for it.
+    pub fn check_line(&self, key: &Key) -> Result<(), CommandError> {
+        let state = &self.state;
+        match state.has_not_heard
+            && state.catalogue().get(key).is_none()
+            && state.edits.has_line(key)
+        {
+            true => Err(CommandError::new(
+                "TRYAGAIN This node has not heard from the cluster since its start, so the rules in its files may be outdated. Wait for \
+                 another node, or give all rules of the user after 'reset'",
+            )),
+            false => Ok(()),
+        }
+    }
+}
+
+fn unrecorded(why: String) -> CommandError {
+    CommandError::owned(format!("ERR {}", one_line(why.as_bytes())))
 }
 
 /// Records the present state of users that were shared, while sharing is off. Otherwise their old rules would return with sharing.
@@ -71,7 +89,7 @@ pub(in crate::command) fn record_unshared(
         return Ok(());
     };
     let topology = cluster.topology();
-    let (myself, state) = (topology.node(topology.myself()).id, cluster.lock_shared());
+    let (myself, mut state) = (topology.node(topology.myself()).id, cluster.lock_shared());
     let keys = (names.iter()).map(|name| (Kind::User, Bytes::copy_from_slice(name.as_ref())));
     let keys = keys.filter(|key| state.catalogue().get(key).is_some());
     let changes = keys.map(|key| {
@@ -81,7 +99,7 @@ pub(in crate::command) fn record_unshared(
         )
     });
     let changes = changes.collect();
-    Recorder { state, myself }.record(changes)
+    (state.record_without_grants(myself, changes)).map_err(unrecorded)
 }
 
 /// Puts the users and settings in force whose versions are new here. Returns whether the client `own` must be disconnected;
@@ -97,8 +115,8 @@ pub(in crate::command) fn apply_loaded_users(
     file: &str,
     own: u64,
 ) -> bool {
+    edits::note_acl_file(node, file);
     let Some(state) = state else { return false };
-    texts::note_acl_file(file);
     ending_clients(node, Some(own), |mut end| {
         edits::note_loaded(node, state, &mut end);
         state.reapply_users();
@@ -133,7 +151,6 @@ fn apply_new(node: &Node, state: &mut State, mut end: &mut dyn FnMut(&Arc<Client
     let settings = state.catalogue().of_kind(Kind::Setting);
     let mut keys = BTreeSet::from_iter(settings.map(|(key, _)| key.clone()).chain([DEFAULT_USER]));
     keys.extend(new.iter().filter(|key| key.0 == Kind::User).cloned());
-    let mut edited = BTreeMap::<u64, Vec<Change>>::new();
     for key in keys {
         let Some(entry) = state.catalogue().get(&key).cloned() else {
             continue;
@@ -142,59 +159,38 @@ fn apply_new(node: &Node, state: &mut State, mut end: &mut dyn FnMut(&Arc<Client
         if !is_new && problem.is_some_and(|why| !why.starts_with(CHANGED_HERE)) {
             continue;
         }
-        let is_due = match state.edits.precedence(&key, entry.version) {
-            Precedence::Shared => is_new && !follows_password(node, state, &key, entry.version),
-            Precedence::Own => false,
-            Precedence::OwnForAll(change, time_ms) => {
-                edited.entry(time_ms).or_default().push(change);
-                continue;
-            }
-        };
+        let is_due = is_new && !state.edits.overrides(&key, entry.version);
         let outcome = match (key.0, entry.value.as_deref()) {
-            (Kind::User, rules) if is_due => apply_user(node, &key.1, rules, &mut end),
-            (Kind::Setting, Some(value)) if is_due => apply_setting(node, &key.1, value),
+            (Kind::User, _) if is_due => {
+                let is_command = state.has_agreed;
+                let (edits, catalogue) = state.edits_and_catalogue();
+                let rules = edits.put_in_force(&key, catalogue, is_command).flatten();
+                apply_user(node, &key.1, rules.as_deref(), &mut end)
+            }
+            (Kind::Setting, Some(value))
+                if is_due && !is_former_password(node, state, &key, value) =>
+            {
+                apply_setting(node, &key.1, value)
+            }
             _ => Ok(()),
         };
-        let security = &node.config.load().security;
-        if is_due
-            && key == DEFAULT_USER
-            && (state.edits).password_wins(Some(entry.version), !security.aclfile.is_empty())
-        {
-            node.clients
-                .acl
-                .set_default_password(security.requirepass.as_bytes());
-        }
         let outcome = outcome.and_then(|()| match differences::own_value(node, state, &key) {
-            Some(own) if !is_due || key == DEFAULT_USER => {
-                Err(differences::describe(own.as_deref()))
+            Some(own) if !is_due || key == DEFAULT_USER || key.1 == "masterauth" => {
+                Err(differences::describe(&own))
             }
             _ => Ok(()),
         });
         note_outcome(state, &key, outcome);
     }
-    share_edits(node, state, edited);
 }
 
-/// Makes the edits of users the shared values, each as a change of its own time.
-fn share_edits(node: &Node, state: &mut State, edited: BTreeMap<u64, Vec<Change>>) {
-    let Some(cluster) = &node.cluster else { return };
-    for (time_ms, changes) in edited {
-        let topology = cluster.topology();
-        let myself = topology.node(topology.myself()).id;
-        let keys = Vec::from_iter(changes.iter().map(|(key, _)| key.clone()));
-        let outcome = state.record_at(myself, changes, time_ms);
-        for key in keys {
-            note_outcome(state, &key, outcome.clone());
-        }
-    }
-}
-
-/// Whether `key` is `masterauth`, which a preset has derived from a `requirepass` that was changed after the shared `version`.
-fn follows_password(node: &Node, state: &State, key: &Key, version: Version) -> bool {
-    let setting = |name: &'static str| (Kind::Setting, Bytes::from(name));
-    let user = state.catalogue().get(&setting("masteruser"));
-    *key == setting("masterauth")
-        && state.edits.is_later(&PASSWORD, version)
+/// Whether `key` is `masterauth`, which follows `requirepass` at this node, and its shared `value` is a password that was replaced.
+fn is_former_password(node: &Node, state: &State, key: &Key, value: &[u8]) -> bool {
+    let user = state
+        .catalogue()
+        .get(&(Kind::Setting, Bytes::from("masteruser")));
+    key.1 == "masterauth"
+        && state.edits.is_former_password(value)
         && user.is_none_or(|entry| entry.value.as_ref().is_none_or(Bytes::is_empty))
         && crate::repl::follow::is_password_derived(&node.config.snapshot())
 }

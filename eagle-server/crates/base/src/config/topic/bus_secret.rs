@@ -11,7 +11,7 @@ topic! {
     /// Who may use the cluster bus.
     BusSecret at bus_secret;
 
-    /// The secret that this node proves and accepts on the cluster bus, of 16 bytes or more; empty means none.
+    /// The secret that this node proves and accepts on the cluster bus, of 16 bytes or more. By default it is derived from the password; empty means none.
     cluster_bus_secret: Secret = Secret::default(), "cluster-bus-secret", LongSecret, SENSITIVE, OWN;
     /// A second secret that this node accepts, while the secret is being changed.
     cluster_bus_second_secret: Secret = Secret::default(), "cluster-bus-second-secret", LongSecret, SENSITIVE, OWN;

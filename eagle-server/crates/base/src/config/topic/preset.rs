@@ -82,10 +82,6 @@ impl Config {
             &[("dialect", "redis-8.8"), ("compression", "yes")],
             is_unset,
         );
-        let password = &given.security.requirepass;
-        if is_unset("masterauth") && given.replication.masteruser.is_empty() {
-            self.replication.masterauth = password.clone();
-        }
         if given.forming.cluster_form.is_some() {
             self.take(&[("cluster-enabled", "yes")], is_unset);
         }
@@ -94,11 +90,35 @@ impl Config {
         }
         self.take(IN_CLUSTER, is_unset);
         self.take(in_cluster, is_unset);
-        if is_unset("cluster-bus-secret") && !password.is_empty() {
-            self.bus_secret.cluster_bus_secret = bus_secret(password);
-        }
-        if !given.bus_secret.cluster_bus_secret.is_empty() {
+        let (own, secret) = (
+            &given.security.requirepass,
+            &given.bus_secret.cluster_bus_secret,
+        );
+        // Whoever has the secret can create shared users, and `masterauth` may be the password of a user without that right.
+        let is_of_replica = own.is_empty() && *secret == bus_secret(&given.replication.masterauth);
+        if !secret.is_empty() && !is_of_replica {
             self.take(&[("cluster-sharing", "yes")], is_unset);
+        }
+    }
+
+    /// Derives `masterauth` and the secret of the cluster bus from the passwords in `given`, where `is_unset` allows it.
+    pub(in crate::config) fn take_passwords(
+        &mut self,
+        given: &Config,
+        is_unset: &impl Fn(&str) -> bool,
+    ) {
+        let own = &given.security.requirepass;
+        if is_unset("masterauth") && given.replication.masteruser.is_empty() {
+            self.replication.masterauth = own.clone();
+        }
+        let password = [own, &given.replication.masterauth]
+            .into_iter()
+            .find(|it| !it.is_empty());
+        if let Some(password) = password
+            && given.cluster.cluster_enabled
+            && is_unset("cluster-bus-secret")
+        {
+            self.bus_secret.cluster_bus_secret = bus_secret(password);
         }
     }
 }

@@ -1,120 +1,166 @@
-//! The bytes of [`Edits`], and the takeover of the file that release 0.5.0 has written in their place.
+//! The bytes of [`Edits`], and the migration of those that release 0.6.0 has written.
 
-use super::{DEFAULT_USER, Edits, MainFile, Note, PASSWORD};
+use super::{DEFAULT_USER, Edits, Line, PASSWORD, Withdrawal};
+use crate::NodeId;
 use crate::sharing::wire::{put_text, take_text};
-use crate::sharing::{Catalogue, Key, Kind, file};
+use crate::sharing::{Catalogue, Key, Kind, Version, file};
 use bytes::{Buf, BufMut, Bytes};
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
-const MAGIC: &[u8] = b"EAGLEEDITS1";
+const MAGIC: &[u8] = b"EAGLEEDITS2";
+const MAGIC_0_6: &[u8] = b"EAGLEEDITS1";
 
 impl Edits {
-    /// Replaces the file durably.
-    pub fn store(&self, path: &Path) -> io::Result<()> {
-        file::write_sealed(path, MAGIC, &self.bytes())
+    /// Replaces the file durably by these [bytes](Edits::bytes).
+    pub fn store(path: &Path, bytes: &[u8]) -> io::Result<()> {
+        file::write_sealed(path, MAGIC, bytes)
     }
 
     /// `None` if these are not the bytes of such a file.
-    pub fn of_file(bytes: &[u8]) -> Option<Edits> {
-        Edits::parse(file::unseal(bytes.strip_prefix(MAGIC)?)?)
+    pub fn of_file(bytes: &[u8], shared: &Catalogue) -> Option<Edits> {
+        match bytes.strip_prefix(MAGIC_0_6) {
+            Some(sealed) => Edits::migrate(file::unseal(sealed)?, shared),
+            None => Edits::parse(file::unseal(bytes.strip_prefix(MAGIC)?)?),
+        }
     }
 
-    pub(in crate::sharing) fn bytes(&self) -> Vec<u8> {
+    pub fn bytes(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        for file in &self.main_files {
-            for number in [file.mark, file.is_written.into(), file.noted_ms] {
-                out.put_u64(number);
+        out.put_u64(self.revision);
+        for digests in [&self.revoked, &self.past] {
+            out.put_u64(digests.len() as u64);
+            digests.iter().for_each(|digest| out.put_u64(*digest));
+        }
+        out.put_u8(self.password_wins.into());
+        let own = [self.password.as_ref(), self.wished_password.as_ref()];
+        let former = self.former_passwords.iter().map(Some).chain([None]);
+        (own.into_iter().chain(former)).for_each(|it| put_value(&mut out, it));
+        out.put_u64(self.withdrawals.len() as u64);
+        for (key, withdrawal) in &self.withdrawals {
+            put_key(&mut out, key);
+            out.put_u8((*withdrawal == Withdrawal::Removed).into());
+        }
+        for (key, line) in &self.lines {
+            put_key(&mut out, key);
+            out.put_u64(line.digest);
+            out.put_u64(line.given);
+            out.put_slice(&[line.is_off, line.is_new, line.overrides.is_some()].map(u8::from));
+            if let Some(version) = line.overrides {
+                out.put_u64(version.time_ms);
+                out.put_slice(version.origin.as_bytes());
             }
-        }
-        out.put_u64(self.seen.len() as u64);
-        for (digest, number) in &self.seen {
-            out.put_u64(*digest);
-            out.put_u64(*number);
-        }
-        put_value(&mut out, self.wished_password.as_ref());
-        for password in self.former_passwords.iter().map(Some).chain([None]) {
-            put_value(&mut out, password);
-        }
-        for ((kind, name), note) in &self.notes {
-            out.put_u8(*kind as u8);
-            put_text(&mut out, name);
-            let lines = [
-                note.main,
-                note.given,
-                note.added,
-                note.others,
-                note.other_id,
-            ];
-            let times = [note.line_ms, note.changed_ms, note.held_ms];
-            for number in lines.into_iter().chain(times) {
-                out.put_u64(number);
-            }
-            out.put_u8(note.is_edit.into());
-            put_value(&mut out, note.value.as_ref());
+            put_value(&mut out, line.last.as_ref());
         }
         out
     }
 
     pub(in crate::sharing) fn parse(mut bytes: &[u8]) -> Option<Edits> {
-        let (mut edits, bytes) = (Edits::default(), &mut bytes);
-        let number = |bytes: &mut &[u8]| bytes.try_get_u64().ok();
-        for file in &mut edits.main_files {
-            *file = MainFile {
-                mark: number(bytes)?,
-                is_written: number(bytes)? != 0,
-                noted_ms: number(bytes)?,
-            };
-        }
+        let bytes = &mut bytes;
+        let digests = |bytes: &mut &[u8]| -> Option<BTreeSet<u64>> {
+            (0..number(bytes)?).map(|_| number(bytes)).collect()
+        };
+        let mut edits = Edits {
+            revision: number(bytes)?,
+            revoked: digests(bytes)?,
+            past: digests(bytes)?,
+            password_wins: flag(bytes)?,
+            password: take_value(bytes)?,
+            wished_password: take_value(bytes)?,
+            former_passwords: take_values(bytes)?,
+            ..Edits::default()
+        };
         for _ in 0..number(bytes)? {
-            edits.seen.insert(number(bytes)?, number(bytes)?);
+            let (key, is_removed) = (take_key(bytes)?, flag(bytes)?);
+            let withdrawal = [Withdrawal::Disabled, Withdrawal::Removed][usize::from(is_removed)];
+            edits.withdrawals.insert(key, withdrawal);
         }
-        edits.wished_password = take_value(bytes)?;
-        while let Some(password) = take_value(bytes)? {
-            edits.former_passwords.push(password);
-        }
-        while let Ok(kind) = bytes.try_get_u8() {
-            let kind = *[Kind::Setting, Kind::User].get(usize::from(kind))?;
-            let name = take_text(bytes)?;
-            let note = Note {
-                main: number(bytes)?,
+        while !bytes.is_empty() {
+            let key = take_key(bytes)?;
+            let line = Line {
+                digest: number(bytes)?,
                 given: number(bytes)?,
-                added: number(bytes)?,
-                others: number(bytes)?,
-                other_id: number(bytes)?,
-                line_ms: number(bytes)?,
-                changed_ms: number(bytes)?,
-                held_ms: number(bytes)?,
-                is_edit: bytes.try_get_u8().ok()? != 0,
-                value: take_value(bytes)?,
+                is_off: flag(bytes)?,
+                is_new: flag(bytes)?,
+                overrides: match flag(bytes)? {
+                    true => Some(Version {
+                        time_ms: number(bytes)?,
+                        origin: NodeId::parse(bytes.split_off(..NodeId::BYTES)?)?,
+                    }),
+                    false => None,
+                },
+                last: take_value(bytes)?,
+                ..Line::default()
             };
-            edits.notes.insert((kind, name), note);
+            edits.lines.insert(key, line);
         }
         Some(edits)
     }
 
-    /// Takes over the changes that release 0.5.0 has recorded. Call it after the first reading. `is_changed` tells whether a value is not
-    /// the one of the recorded digest any more. Such a change applies to this node only, because the record does not tell its cause.
-    pub fn take_over(
-        &mut self,
-        recorded: &Catalogue,
-        is_changed: impl Fn(&Key, &[u8]) -> bool,
-        now_ms: u64,
-    ) {
-        for (key, entry) in recorded.iter() {
-            let is_changed = entry.value.as_ref().is_some_and(|it| is_changed(key, it));
-            let note = self.notes.entry(key.clone()).or_default();
-            note.is_edit = *key == PASSWORD;
-            note.changed_ms = match is_changed {
-                true => now_ms,
-                // That release has shared the edits of users at once.
-                false if key.0 == Kind::User && *key != DEFAULT_USER => 0,
-                false => entry.version.time_ms,
+    /// That release kept the time of each change, and digests of all values that users and `requirepass` had had.
+    fn migrate(mut bytes: &[u8], shared: &Catalogue) -> Option<Edits> {
+        let (mut edits, bytes) = (Edits::default(), &mut bytes);
+        let [mark, is_written, ..] = numbers::<6>(bytes)?;
+        edits.revision = if is_written == 0 { 0 } else { mark };
+        let seen = (0..number(bytes)?).map(|_| Some(numbers::<2>(bytes)?[0]));
+        edits.past = seen.collect::<Option<BTreeSet<u64>>>()?;
+        edits.wished_password = take_value(bytes)?;
+        edits.former_passwords = take_values(bytes)?;
+        let (mut password_ms, mut user_ms) = (0, 0);
+        while !bytes.is_empty() {
+            let key = take_key(bytes)?;
+            let [main, given, _, others, _, line_ms, changed_ms, _] = numbers(bytes)?;
+            let (_, value) = (flag(bytes)?, take_value(bytes)?);
+            let version = shared.get(&key).map(|entry| entry.version);
+            let mut line = Line {
+                digest: main.wrapping_add(others),
+                given: given.wrapping_add(others),
+                overrides: version.filter(|it| key.0 == Kind::Setting && changed_ms > it.time_ms),
+                ..Line::default()
             };
+            if key == PASSWORD {
+                (edits.password, password_ms) = (value, changed_ms);
+            } else if key.0 == Kind::User {
+                line.take(&key, value.as_ref());
+                line.last = value;
+            }
+            if key == DEFAULT_USER {
+                user_ms = version.map_or(line_ms, |it| it.time_ms);
+            }
+            edits.lines.insert(key, line);
         }
-        // An earlier change of `requirepass` has not overruled the line of the default user.
-        self.notes.entry(DEFAULT_USER).or_default().line_ms = now_ms - 1;
+        if password_ms > user_ms {
+            let (password, wished) = (edits.password.clone()?, edits.wished_password.take());
+            let rules = edits.last_rules(&DEFAULT_USER).cloned().unwrap_or_default();
+            edits.set_password(&password, &rules, shared);
+            edits.wished_password = wished;
+        }
+        Some(edits)
     }
+}
+
+fn number(bytes: &mut &[u8]) -> Option<u64> {
+    bytes.try_get_u64().ok()
+}
+
+fn numbers<const N: usize>(bytes: &mut &[u8]) -> Option<[u64; N]> {
+    let numbers: Option<Vec<u64>> = (0..N).map(|_| number(bytes)).collect();
+    numbers?.try_into().ok()
+}
+
+fn flag(bytes: &mut &[u8]) -> Option<bool> {
+    Some(bytes.try_get_u8().ok()? != 0)
+}
+
+fn put_key(out: &mut Vec<u8>, (kind, name): &Key) {
+    out.put_u8(*kind as u8);
+    put_text(out, name);
+}
+
+fn take_key(bytes: &mut &[u8]) -> Option<Key> {
+    let kind = *[Kind::Setting, Kind::User].get(usize::from(bytes.try_get_u8().ok()?))?;
+    Some((kind, take_text(bytes)?))
 }
 
 fn put_value(out: &mut Vec<u8>, value: Option<&Bytes>) {
@@ -123,6 +169,14 @@ fn put_value(out: &mut Vec<u8>, value: Option<&Bytes>) {
 }
 
 fn take_value(bytes: &mut &[u8]) -> Option<Option<Bytes>> {
-    let is_some = bytes.try_get_u8().ok()? != 0;
-    Some(is_some.then_some(take_text(bytes)?))
+    Some(flag(bytes)?.then_some(take_text(bytes)?))
+}
+
+/// Values up to the first missing one.
+fn take_values(bytes: &mut &[u8]) -> Option<Vec<Bytes>> {
+    let mut values = Vec::new();
+    while let Some(value) = take_value(bytes)? {
+        values.push(value);
+    }
+    Some(values)
 }

@@ -1,33 +1,27 @@
-//! A revoked login does not return, unedited and earlier files change no other node, and a real edit has its effect.
+//! A revoked login does not return, in any order of commands, edits, restarts, lost files, partitions and clock steps.
 //!
-//! Each grant has a password of its own, so a revoked password must never work again.
+//! Users have few passwords, which files and commands give again and again. The model knows which revocations each command has seen.
 
 use crate::NodeId;
-use crate::sharing::edits::{
-    DEFAULT_USER, Edits, Occasion, PASSWORD, Precedence, Reading, Values, password_rule,
-};
-use crate::sharing::{Catalogue, Key, Kind};
+use crate::sharing::edits::{DEFAULT_USER, Edits, PASSWORD, Reading, Values, password_rule};
+use crate::sharing::revocations::{self, admitted};
+use crate::sharing::{Catalogue, Change, Key, Kind};
 use bytes::Bytes;
 use eagle_base::config::texts::{Text, Texts};
 use rand::RngExt;
 use rand::rngs::StdRng;
-use std::collections::BTreeSet;
+use rand::seq::IndexedRandom;
+use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64;
 
 const MAIN: usize = 0;
 /// The users, each with the file that may define it: the main one or the included one.
-const USERS: [(&str, usize); 4] = [("ann", MAIN), ("bob", MAIN), ("eve", 1), ("tom", 1)];
-const TEMPLATE: [&str; 2] = [
-    "requirepass first\nuser ann on #ann\n",
-    "user eve on #eve\n",
-];
+const USERS: [(&str, usize); 3] = [("ann", MAIN), ("bob", MAIN), ("eve", 1)];
+const HASHES: [&str; 3] = ["#1", "#2", "#3"];
+const TEMPLATE: [&str; 2] = ["requirepass first\nuser ann on #1\n", "user eve on #1\n"];
 
 fn key(name: &str) -> Key {
     (Kind::User, Bytes::copy_from_slice(name.as_bytes()))
-}
-
-fn default_rules(password: &[u8]) -> Bytes {
-    format!("on {}", password_rule(password)).into()
 }
 
 /// `text` with `line` in place of the lines that begin with `head`.
@@ -37,83 +31,111 @@ fn with_line(text: &str, head: &str, line: Option<String>) -> String {
     lines.map(|line| line + "\n").collect()
 }
 
+/// A user and one of its passwords.
+type Login = (Key, Vec<u8>);
+
+/// What a node would know if it forgot nothing that it has heard: the revocations by their numbers, and those that a command has lifted.
+#[derive(Clone, Default)]
+struct Knowledge {
+    revoked: BTreeMap<u64, Login>,
+    lifted: BTreeSet<u64>,
+}
+
+impl Knowledge {
+    fn refused(&self) -> impl Iterator<Item = (&u64, &Login)> {
+        (self.revoked.iter()).filter(|(number, _)| !self.lifted.contains(number))
+    }
+}
+
 struct Node {
     id: NodeId,
-    /// The texts, each with its modification time.
-    files: [(String, u64); 2],
-    /// All texts that the node has read or written.
-    versions: [Vec<String>; 2],
-    /// The text of the main file before the server began to write it.
-    template: String,
+    files: [String; 2],
     is_running: bool,
+    has_heard: bool,
+    clock_ms: u64,
     edits: Edits,
     catalogue: Catalogue,
     values: Values,
-    /// The rules that were revoked on this node only.
-    revoked: BTreeSet<Bytes>,
+    knowledge: Knowledge,
+    /// The values that `requirepass` has had since the node last lost its memory.
+    former_passwords: BTreeSet<Bytes>,
 }
 
 impl Node {
-    fn texts(&mut self) -> Texts {
-        for (versions, (text, _)) in self.versions.iter_mut().zip(&self.files) {
-            versions.push(text.clone());
-        }
-        let text = |name, (text, ms): &(String, u64)| Text::new(name, Some(*ms), text.as_bytes());
-        Texts {
+    fn with_reading(&mut self, work: impl FnOnce(&mut Edits, &Reading, &Catalogue)) {
+        let text = |name, text: &String| Text::new(name, true, text.as_bytes());
+        let texts = Texts {
             main: text("main", &self.files[0]),
             others: vec![text("included", &self.files[1])],
-        }
+        };
+        let reading = Reading {
+            texts: &texts,
+            acl_file: None,
+            values: &self.values,
+            shares: true,
+        };
+        work(&mut self.edits, &reading, &self.catalogue);
     }
 
     /// Takes the steps of a server's start.
-    fn start(&mut self, occasion: Occasion, now_ms: u64) {
-        let mut values = Values::new();
-        for line in self.files.iter().flat_map(|(text, _)| text.lines()) {
+    fn start(&mut self) {
+        self.values.clear();
+        for line in self.files.iter().flat_map(|text| text.lines()) {
             match Vec::from_iter(line.splitn(3, ' '))[..] {
-                ["user", name, rules] => values.insert(key(name), rules.to_owned().into()),
-                ["requirepass", word] => values.insert(PASSWORD, word.to_owned().into()),
+                ["user", name, rules] => self.values.insert(key(name), rules.to_owned().into()),
+                ["requirepass", word] => self.values.insert(PASSWORD, word.to_owned().into()),
                 _ => None,
             };
         }
-        let implied = default_rules(&values[&PASSWORD]);
-        values.entry(DEFAULT_USER).or_insert(implied);
-        if !self.files[MAIN].0.contains("revision") {
-            self.template = self.files[MAIN].0.clone();
-        }
-        let texts = self.texts();
+        let implied = format!("on {}", password_rule(&self.values[&PASSWORD]));
+        self.values.insert(DEFAULT_USER, implied.into());
         self.edits = Edits::parse(&self.edits.bytes()).unwrap();
-        for kind in [Kind::User, Kind::Setting] {
-            let reading = reading(kind, &texts, &values, now_ms);
-            self.edits.read(&reading, occasion, &self.catalogue);
+        self.with_reading(|edits, reading, shared| drop(edits.read(reading, shared)));
+        for key in Vec::from_iter(self.edits.held().cloned()) {
+            self.set(&key, self.edits.last_rules(&key).cloned());
         }
-        for (key, rules, _) in self.edits.held() {
-            set(&mut values, key, rules);
-        }
-        let password = self.edits.password().unwrap().clone();
-        if self.edits.password_wins(None, false) {
-            values.insert(DEFAULT_USER, default_rules(&password));
-        }
-        values.insert(PASSWORD, password);
-        (self.values, self.is_running) = (values, true);
+        self.set(&PASSWORD, self.edits.password().cloned());
+        (self.is_running, self.has_heard) = (true, false);
         self.apply();
     }
 
+    fn set(&mut self, key: &Key, value: Option<Bytes>) {
+        match value {
+            Some(value) => self.values.insert(key.clone(), value),
+            None => self.values.remove(key),
+        };
+    }
+
     fn apply(&mut self) {
-        self.edits.note_shared(&self.catalogue);
-        for (key, entry) in self.catalogue.clone().iter() {
-            match self.edits.precedence(key, entry.version) {
-                Precedence::Shared => set(&mut self.values, key, entry.value.as_ref()),
-                Precedence::Own => {}
-                Precedence::OwnForAll((key, value), time_ms) => {
-                    self.catalogue.change(key, value, self.id, time_ms);
-                }
+        for key in USERS
+            .map(|(name, _)| key(name))
+            .iter()
+            .chain([&DEFAULT_USER])
+        {
+            if let Some(rules) = self
+                .edits
+                .put_in_force(key, &self.catalogue, self.has_heard)
+            {
+                self.set(key, rules);
             }
         }
     }
 
-    fn rewrite(&mut self, now_ms: u64) {
-        let mut text = with_line(&self.files[MAIN].0, "# EagleDB", None);
-        for name in ["ann", "bob", "default"] {
+    fn commit(&mut self, changes: Vec<Change>, grant: bool, number: u64) {
+        let known = (&self.catalogue, &self.edits);
+        for (key, value) in revocations::complete(changes, grant, known, number as u32) {
+            self.catalogue.change(key, value, self.id, self.clock_ms);
+        }
+    }
+
+    fn admits(&self, user: &Key) -> BTreeSet<Vec<u8>> {
+        let rules = self.values.get(user).map(|rules| &rules[..]);
+        admitted(rules).into_iter().map(<[u8]>::to_vec).collect()
+    }
+
+    fn rewrite(&mut self) {
+        let mut text = with_line(&self.files[MAIN], "# EagleDB", None);
+        for name in ["ann", "bob"] {
             let (head, rules) = (format!("user {name} "), self.values.get(&key(name)));
             let line = rules.map(|rules| format!("{head}{}", rules.escape_ascii()));
             text = with_line(&text, &head, line);
@@ -121,238 +143,205 @@ impl Node {
         let line = format!("requirepass {}", self.values[&PASSWORD].escape_ascii());
         text = with_line(&text, "requirepass", Some(line));
         text += &format!("# EagleDB revision {:x}-0-0\n", xxh3_64(text.as_bytes()));
-        self.files[MAIN] = (text, now_ms);
-        let texts = self.texts();
-        for kind in [Kind::User, Kind::Setting] {
-            let reading = reading(kind, &texts, &self.values, now_ms);
-            self.edits.written(&reading, |_| false);
-        }
+        self.files[MAIN] = text;
+        self.with_reading(|edits, reading, shared| edits.written(reading, shared, |_| false));
     }
-}
-
-fn reading<'a>(kind: Kind, texts: &'a Texts, values: &'a Values, now_ms: u64) -> Reading<'a> {
-    Reading {
-        kind,
-        texts,
-        is_acl_file: false,
-        values,
-        now_ms,
-    }
-}
-
-fn set(values: &mut Values, key: &Key, value: Option<&Bytes>) {
-    match value {
-        Some(value) => values.insert(key.clone(), value.clone()),
-        None => values.remove(key),
-    };
 }
 
 struct World {
     nodes: Vec<Node>,
     random: StdRng,
-    now_ms: u64,
-    /// The rules that any file or command has ever given, each with its user.
-    granted: BTreeSet<(Key, Bytes)>,
-    /// The rules that were revoked on all nodes.
-    revoked: BTreeSet<Bytes>,
+    count: u64,
+    /// All texts that any node has had, for each of the two files.
+    versions: [Vec<String>; 2],
     steps: Vec<String>,
 }
 
 impl World {
-    fn tick(&mut self) -> u64 {
-        self.now_ms += 20;
-        self.now_ms
+    fn number(&mut self) -> u64 {
+        self.count += 1;
+        self.count
     }
 
-    fn running(&self) -> impl Iterator<Item = &Node> {
-        self.nodes.iter().filter(|node| node.is_running)
-    }
-
-    fn spread(&mut self) {
-        for _ in 0..2 {
-            let mut all = Catalogue::default();
-            for node in self.running() {
-                all.merge_all(&node.catalogue);
-            }
-            for node in self.nodes.iter_mut().filter(|node| node.is_running) {
-                node.catalogue = all.clone();
-                node.apply();
-            }
-        }
-    }
-
-    fn restart(&mut self, at: usize) {
-        let now_ms = self.tick();
-        self.nodes[at].start(Occasion::Start, now_ms);
-        self.spread();
-    }
-
-    /// Picks a user, and new rules for it or none.
-    fn change(&mut self) -> (&'static str, usize, Option<Bytes>) {
-        let (name, file) = USERS[self.random.random_range(0..USERS.len())];
-        let rules = Bytes::from(format!("on #{}", self.tick()));
-        (name, file, self.random.random_bool(0.6).then_some(rules))
-    }
-
-    /// Revokes the earlier rules of a user, on one node or on all.
-    fn grant(&mut self, name: &str, rules: Option<&Bytes>, only_at: Option<usize>) {
-        let earlier = self.granted.iter().filter(|(user, _)| *user == key(name));
-        let earlier = earlier.map(|(_, rules)| rules.clone());
-        match only_at {
-            Some(at) => self.nodes[at].revoked.extend(earlier),
-            None => self.revoked.extend(earlier),
-        }
-        (self.granted).extend(rules.map(|rules| (key(name), rules.clone())));
-    }
-
-    fn write_user(&mut self, at: usize, name: &str, file: usize, rules: Option<&Bytes>) {
-        let (head, now_ms) = (format!("user {name} "), self.tick());
-        let line = rules.map(|rules| format!("{head}{}", rules.escape_ascii()));
-        let file = &mut self.nodes[at].files[file];
-        *file = (with_line(&file.0, &head, line), now_ms);
-    }
-
-    /// Adds a node with the first template. Its users may be edited between two starts before it joins.
-    fn add_node(&mut self, is_edited: bool) {
-        let (at, now_ms) = (self.nodes.len(), self.tick());
-        self.nodes.push(Node {
-            id: NodeId::parse(&[b'0' + at as u8; 40]).unwrap(),
-            files: TEMPLATE.map(|text| (text.to_owned(), now_ms)),
-            versions: Default::default(),
-            template: String::new(),
-            is_running: false,
-            edits: Edits::default(),
-            catalogue: Catalogue::default(),
-            values: Values::new(),
-            revoked: BTreeSet::new(),
-        });
-        let now_ms = self.tick();
-        self.nodes[at].start(Occasion::Newcomer, now_ms);
-        if is_edited {
-            for (name, file) in USERS {
-                let last = self.granted.iter().rfind(|(user, _)| *user == key(name));
-                let rules = last.map(|(_, rules)| rules.clone());
-                self.write_user(at, name, file, rules.as_ref());
-            }
-            let now_ms = self.tick();
-            self.nodes[at].start(Occasion::Newcomer, now_ms);
-        }
-        self.spread();
-    }
-
-    fn edit_user(&mut self, at: usize) {
-        let (name, file, rules) = self.change();
-        let before = self.nodes[at].files[file].0.clone();
-        self.write_user(at, name, file, rules.as_ref());
-        let node = &self.nodes[at];
-        let (text, key) = (&node.files[file].0, key(name));
-        let (is_edit, is_new) = (*text != before, !node.versions[file].contains(text));
-        let is_shared = self.running().any(|it| it.catalogue.get(&key).is_some());
-        self.steps.push(format!("{name} becomes {rules:?}"));
-        self.restart(at);
-        if is_edit {
-            assert_eq!(self.nodes[at].values.get(&key), rules.as_ref());
-        }
-        if is_edit && (is_new || !is_shared) {
-            self.grant(name, rules.as_ref(), (!is_shared).then_some(at));
-            let has_it = |node: &Node| node.values.get(&key) == rules.as_ref();
-            assert!(!is_shared || self.running().all(has_it));
-        }
-    }
-
-    /// Gives the node a password that the files or CONFIG SET have just set.
-    fn expect_password(&mut self, at: usize, former: Option<Bytes>, password: &str) {
-        let node = &mut self.nodes[at];
-        assert_eq!(node.values[&PASSWORD], password);
-        assert_eq!(
-            node.values[&DEFAULT_USER],
-            default_rules(password.as_bytes())
+    /// The node `to` gets all entries of `from`.
+    fn pull(&mut self, to: usize, from: usize) {
+        let number = self.number();
+        let theirs = (
+            self.nodes[from].catalogue.clone(),
+            self.nodes[from].knowledge.clone(),
         );
-        (node.revoked).extend(former.iter().flat_map(|it| [it.clone(), default_rules(it)]));
+        let node = &mut self.nodes[to];
+        let former = revocations::at_stake(&node.catalogue, &theirs.0);
+        node.catalogue.merge_all(&theirs.0);
+        node.commit(
+            revocations::repairs(former, &node.catalogue, node.id),
+            false,
+            number,
+        );
+        node.knowledge.revoked.extend(theirs.1.revoked);
+        node.knowledge.lifted.extend(theirs.1.lifted);
+        node.apply();
+        node.has_heard = true;
+        if let Some(changes) = node.edits.withdrawals(&node.catalogue) {
+            node.commit(changes, false, number);
+            node.edits.end_withdrawals();
+        }
     }
 
-    /// Restarts a node, or adds one, after `change`. No other node may notice.
-    fn harmless(&mut self, at: usize, change: impl FnOnce(&mut World)) {
-        let others = |world: &World| {
-            let others = world.nodes.iter().enumerate();
-            let others = others.filter(|(index, _)| *index != at);
-            Vec::from_iter(others.map(|(_, node)| (node.values.clone(), node.catalogue.clone())))
-        };
-        let before = others(self);
-        change(self);
+    /// Starts all nodes, and lets them exchange entries until they agree.
+    fn settle(&mut self) {
+        (self.nodes.iter_mut().filter(|node| !node.is_running)).for_each(Node::start);
+        for step in 0..8 * self.nodes.len() {
+            self.pull((step + 1) % self.nodes.len(), step % self.nodes.len());
+        }
+        let first = &self.nodes[0];
+        assert!(self.nodes.iter().all(|it| it.catalogue == first.catalogue));
+        for user in USERS.map(|(name, _)| key(name)) {
+            let is_shared = first.catalogue.get(&user).is_some();
+            assert!(
+                !is_shared
+                    || self
+                        .nodes
+                        .iter()
+                        .all(|it| it.admits(&user) == first.admits(&user))
+            );
+        }
+    }
+
+    /// A command that gives a user exactly these rules.
+    fn command(&mut self, at: usize, user: Key, rules: Option<Bytes>) {
+        let (before, number) = (self.nodes[at].admits(&user), self.number());
+        self.count += before.len() as u64;
+        let node = &mut self.nodes[at];
+        node.commit(vec![(user.clone(), rules.clone())], true, number);
+        node.edits.note_command(&user);
+        node.apply();
+        assert_eq!(node.values.get(&user), rules.as_ref());
+        let (after, knowledge) = (node.admits(&user), &mut node.knowledge);
+        // A disabled user keeps its passwords, and any command that enables it grants them.
+        let kept = BTreeSet::from_iter(revocations::passwords(rules.as_deref()));
+        let gone = before.into_iter().filter(|it| !kept.contains(&it[..]));
+        (knowledge.revoked).extend((number..).zip(gone.map(|it| (user.clone(), it))));
+        let granted = knowledge
+            .refused()
+            .filter(|(_, it)| it.0 == user && after.contains(&it.1));
+        let granted = Vec::from_iter(granted.map(|(number, _)| *number));
+        knowledge.lifted.extend(granted);
+    }
+
+    fn some_rules(&mut self) -> Option<String> {
+        let hash = HASHES.choose(&mut self.random).unwrap();
+        let more = ["", " ~*", " #3"].choose(&mut self.random).unwrap();
+        (self.random.random_bool(0.7)).then(|| format!("on {hash}{more}").replace("#3 #3", "#3"))
+    }
+
+    /// Restarts a node whose files have changed. Its start publishes nothing.
+    fn restart(&mut self, at: usize) {
+        let node = &mut self.nodes[at];
+        for (versions, text) in self.versions.iter_mut().zip(&node.files) {
+            versions.push(text.clone());
+        }
+        let before = node.catalogue.clone();
+        node.start();
+        assert!(node.catalogue == before);
+    }
+
+    /// Removes or disables the line of a shared user, which must then be refused everywhere.
+    fn withdraw(&mut self, at: usize, name: &str, file: usize) {
+        self.settle();
+        let (head, node) = (format!("user {name} "), &mut self.nodes[at]);
+        if !node.files[file].contains(&format!("{head}on"))
+            || node.catalogue.get(&key(name)).is_none()
+        {
+            return;
+        }
+        let line = (self.random.random_bool(0.5)).then(|| format!("{head}off #1"));
+        node.files[file] = with_line(&node.files[file], &head, line);
         self.restart(at);
-        assert!(before == others(self), "another node has changed");
+        assert!(self.nodes[at].admits(&key(name)).is_empty());
+        self.settle();
+        assert!(self.nodes.iter().all(|it| it.admits(&key(name)).is_empty()));
+    }
+
+    fn set_password(&mut self, at: usize, by_command: bool) {
+        let word = Bytes::from(format!("word{}", self.number()));
+        let node = &mut self.nodes[at];
+        node.former_passwords.insert(node.values[&PASSWORD].clone());
+        let rules = Bytes::from(format!("on {}", password_rule(&word)));
+        if by_command {
+            (node.edits).set_password(&word, &rules, &node.catalogue);
+            (node.values).extend([(PASSWORD, word.clone()), (DEFAULT_USER, rules.clone())]);
+        } else {
+            let line = format!("requirepass {}", word.escape_ascii());
+            node.files[MAIN] = with_line(&node.files[MAIN], "requirepass", Some(line));
+            self.restart(at);
+        }
+        let values = &self.nodes[at].values;
+        assert_eq!(
+            [&values[&PASSWORD], &values[&DEFAULT_USER]],
+            [&word, &rules]
+        );
     }
 
     fn step(&mut self) {
-        let at = self.random.random_range(0..self.nodes.len());
-        let (choice, now_ms) = (self.random.random_range(0..13), self.tick());
-        self.steps.push(format!("step {choice} at {at}"));
-        let (is_running, word) = (self.nodes[at].is_running, format!("word{now_ms}"));
-        let former = self.nodes[at].values.get(&PASSWORD).cloned();
+        let [at, other] = [(); 2].map(|()| self.random.random_range(0..self.nodes.len()));
+        let (name, file) = *USERS.choose(&mut self.random).unwrap();
+        let (choice, rules) = (self.random.random_range(0..17), self.some_rules());
+        (self.steps).push(format!("step {choice} at {at}: {other}, {name}, {rules:?}"));
+        let is_running = self.nodes[at].is_running;
         match choice {
-            0 | 1 if is_running => {
-                let (name, _, rules) = self.change();
-                self.steps.push(format!("{name} becomes {rules:?}"));
-                self.grant(name, rules.as_ref(), None);
-                let node = &mut self.nodes[at];
-                node.catalogue.change(key(name), rules, node.id, now_ms);
-                self.spread();
+            0..=2 if is_running => self.command(at, key(name), rules.map(Bytes::from)),
+            3 if is_running => self.command(at, key(name), Some("off #2".into())),
+            4..=6 if is_running && self.nodes[other].is_running && at != other => {
+                self.pull(at, other)
             }
-            2 if is_running => self.nodes[at].rewrite(now_ms),
-            3 if is_running => {
-                let node = &mut self.nodes[at];
-                (node.edits).set_password(word.as_bytes(), now_ms, &node.catalogue);
-                let rules = default_rules(word.as_bytes());
-                (node.values).extend([(PASSWORD, word.clone().into()), (DEFAULT_USER, rules)]);
-                self.expect_password(at, former, &word);
-            }
-            4 | 5 => self.edit_user(at),
-            6 => {
-                self.harmless(at, |world| {
-                    let file = &mut world.nodes[at].files[MAIN];
-                    let line = Some(format!("requirepass {word}"));
-                    *file = (with_line(&file.0, "requirepass", line), now_ms);
-                });
-                self.expect_password(at, former, &word);
-            }
-            7 => self.harmless(at, |world| {
-                let (node, file) = (&mut world.nodes[at], world.random.random_range(0..2));
-                let versions = &node.versions[file];
-                let text = versions[world.random.random_range(0..versions.len())].clone();
-                world.steps.push(format!("{text:?} returns"));
-                node.files[file] = (text, now_ms);
-            }),
+            7 if is_running => self.nodes[at].rewrite(),
             8 => {
-                // A preset is added, to the present file or to the template.
-                let is_template = self.random.random_bool(0.5);
-                self.steps.push(format!("template: {is_template}"));
-                self.harmless(at, |world| {
-                    let node = &mut world.nodes[at];
-                    let text = [&node.files[MAIN].0, &node.template][usize::from(is_template)];
-                    node.files[MAIN] = (format!("{text}preset {word}\n"), now_ms);
-                });
-            }
-            9 if self.nodes.len() < 6 => {
-                let is_edited = self.random.random_bool(0.5);
-                self.harmless(self.nodes.len(), |world| world.add_node(is_edited));
-            }
-            10 if self.running().count() > 2 => self.nodes[at].is_running = false,
-            11 => {
-                // An earlier version returns with a new comment. A line that it lacks counts as removed.
-                let (node, file) = (&mut self.nodes[at], self.random.random_range(0..2));
-                let versions = &node.versions[file];
-                let text = &versions[self.random.random_range(0..versions.len())];
-                self.steps.push(format!("{text:?} returns with a comment"));
-                node.files[file] = (format!("{text}# {word}\n"), now_ms);
+                let (head, text) = (format!("user {name} "), &mut self.nodes[at].files[file]);
+                *text = with_line(text, &head, rules.map(|rules| format!("{head}{rules}")));
                 self.restart(at);
             }
-            _ => self.harmless(at, |_| ()),
+            9 | 10 => {
+                // Any node's earlier file returns, perhaps with a new comment.
+                let text = self.versions[file].choose(&mut self.random).unwrap();
+                self.nodes[at].files[file] = format!("{text}{}", "#\n".repeat(other));
+                self.restart(at);
+            }
+            11 => self.withdraw(at, name, file),
+            12 if is_running => self.set_password(at, other % 2 == 0),
+            13 => self.nodes[at].clock_ms = self.random.random_range(0..1000),
+            14 => {
+                // Other nodes have all entries, so no revocation is lost with the file.
+                self.settle();
+                let node = &mut self.nodes[at];
+                (node.catalogue, node.knowledge) = Default::default();
+                if other % 2 == 0 {
+                    (node.edits, node.former_passwords) = Default::default();
+                }
+                self.restart(at);
+            }
+            15 => self.nodes[at].is_running = false,
+            _ => self.restart(at),
         }
-        for node in self.running() {
-            for value in node.values.values() {
-                let is_revoked = self.revoked.contains(value) || node.revoked.contains(value);
-                assert!(!is_revoked, "{value:?} works at {}", node.id);
+        self.check();
+    }
+
+    fn check(&self) {
+        for node in self.nodes.iter().filter(|node| node.is_running) {
+            for (_, (user, password)) in node.knowledge.refused() {
+                assert!(
+                    !node.admits(user).contains(password),
+                    "{user:?} at {}",
+                    node.id
+                );
+            }
+            for password in &node.former_passwords {
+                assert_ne!(node.values[&PASSWORD], password);
+                assert!(
+                    !node
+                        .admits(&DEFAULT_USER)
+                        .contains(password_rule(password).as_bytes())
+                );
             }
         }
     }
@@ -367,21 +356,35 @@ impl Drop for World {
 }
 
 #[test]
-fn no_revoked_login_returns_and_only_edits_change_other_nodes() {
-    for (seed, random) in super::histories(3000) {
+fn no_revoked_login_returns() {
+    for (seed, random) in super::histories(2000) {
+        let node = |number| Node {
+            id: NodeId::parse(&[b'0' + number; 40]).unwrap(),
+            files: TEMPLATE.map(str::to_owned),
+            is_running: false,
+            has_heard: false,
+            clock_ms: 500,
+            edits: Edits::default(),
+            catalogue: Catalogue::default(),
+            values: Values::new(),
+            knowledge: Knowledge::default(),
+            former_passwords: BTreeSet::new(),
+        };
         let mut world = World {
-            nodes: Vec::new(),
+            nodes: (0..3).map(node).collect(),
             random,
-            now_ms: 0,
-            granted: [
-                (key("ann"), "on #ann".into()),
-                (key("eve"), "on #eve".into()),
-            ]
-            .into(),
-            revoked: BTreeSet::new(),
+            count: 0,
+            versions: TEMPLATE.map(|text| vec![text.to_owned()]),
             steps: vec![format!("seed {seed}")],
         };
-        (0..3).for_each(|_| world.add_node(false));
-        (0..30).for_each(|_| world.step());
+        world.settle();
+        if seed % 2 == 0 {
+            let rules = world.nodes[0].values.get(&DEFAULT_USER).cloned();
+            world.command(0, DEFAULT_USER, rules);
+            world.settle();
+        }
+        (0..40).for_each(|_| world.step());
+        world.settle();
+        world.check();
     }
 }
