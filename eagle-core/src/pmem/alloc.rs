@@ -18,6 +18,8 @@ mod claims;
 mod drain;
 mod locate;
 mod paged;
+mod runs;
+mod stale;
 mod together;
 
 pub use claims::Claims;
@@ -28,7 +30,7 @@ use super::{
     Offset, OutOfSpace,
     class::{self, TABLE},
     clocks::Clocks,
-    layout::{self, FRAME_BYTES, FRONTIER, Geometry, PAGE_BYTES, PAGE_FRAMES, PageEntry, Runs},
+    layout::{self, FRAME_BYTES, FRONTIER, Geometry, PAGE_BYTES, PAGE_FRAMES, PageEntry},
     medium::{Medium, Site},
     page_walk::PageWalk,
     pages::PageMap,
@@ -40,6 +42,7 @@ use super::{
 use bitmaps::Cells;
 use claims::{Claim, SharedClaims};
 use parking_lot::{Mutex, MutexGuard};
+use stale::Stale;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
 use together::Spare;
 
@@ -88,6 +91,7 @@ pub struct Heap {
     /// And with this many it is roomy.
     roomy: [AtomicU32; class::CLASSES],
     spare: Spare,
+    stale: Stale,
     /// Whether new slabs get a cell for their bitmaps, and the cells.
     has_bitmaps_apart: AtomicBool,
     cells: Mutex<Cells>,
@@ -167,6 +171,7 @@ impl Heap {
             ready: TABLE.map(|shape| AtomicU32::new(shape.ready)),
             roomy: TABLE.map(|shape| AtomicU32::new(together::roomy_blocks(&shape))),
             spare: Spare::default(),
+            stale: Stale::default(),
             has_bitmaps_apart: AtomicBool::new(false),
             cells: Mutex::new(cells),
             held: AtomicU32::new(0),
@@ -180,16 +185,17 @@ impl Heap {
         })
     }
 
-    /// Allocates a block of at least `bytes`. `claims` are those of the calling lane.
+    /// Allocates a block of at least `bytes`. `claims` are those of the calling lane. The caller overwrites the first `filled` bytes,
+    /// and the others hold no earlier data.
     #[inline]
     pub fn alloc(
         &self,
         claims: &mut Claims,
-        bytes: usize,
+        (bytes, filled): (usize, usize),
         draw: Draw,
     ) -> Result<Block, OutOfSpace> {
         if bytes > class::SLAB_BLOCK_BYTES_MAX {
-            return self.alloc_run(bytes, draw);
+            return self.alloc_run(bytes, filled, draw);
         }
         let class = class::of(bytes);
         let claim = &mut claims.0[usize::from(class)];
@@ -253,6 +259,7 @@ impl Heap {
                 if let Some((word, bits)) = slab.claim(claim.word as usize) {
                     (claim.word, claim.bits) = (word as u32, bits);
                     self.clear_clocks(class, claim);
+                    self.erase_claimed(claim.page, slab, word, bits);
                     return Ok(true);
                 }
                 let page = std::mem::replace(&mut claim.page, NO_PAGE);
@@ -347,6 +354,8 @@ impl Heap {
                 return Ok(page);
             }
         }
+        // Or in blocks that are just being erased.
+        let _erased = self.stale.claiming.lock();
         any()
             .or_else(|| self.own_draining(class))
             .map_or_else(|| self.new_slab(class, draw), Ok)
@@ -469,29 +478,6 @@ impl Heap {
         layout::slab_bitmap(self.word(page), self.geometry.page(page))
     }
 
-    fn alloc_run(&self, bytes: usize, draw: Draw) -> Result<Block, OutOfSpace> {
-        if bytes > super::Pool::BLOCK_BYTES_MAX {
-            return Err(OutOfSpace);
-        }
-        let frames = class::run_frames(bytes);
-        let first = match self.space.take(self.ground(), frames, draw) {
-            Ok(first) => first,
-            Err(OutOfSpace) => {
-                while !self.index_step(1024) {}
-                self.space.take(self.ground(), frames, draw)?
-            }
-        };
-        // SAFETY: the frames were just taken.
-        unsafe { self.clocks.clear(self.geometry.frame(first)) };
-        Ok(Block {
-            at: self.geometry.frame(first),
-            word: self.geometry.page_entry(first / PAGE_FRAMES),
-            place: Offset::NULL,
-            bit: 0,
-            extent: PageEntry::Runs(Runs::one(first % PAGE_FRAMES, frames)),
-        })
-    }
-
     /// Takes a chunk of `pages` pages for a log. Returns its first byte.
     pub fn alloc_log_chunk(&self, pages: u32, draw: Draw) -> Result<Offset, OutOfSpace> {
         let page = self.take_unsealable(pages, draw)?;
@@ -538,7 +524,9 @@ impl Heap {
     }
 
     fn take_pages(&self, count: u32, draw: Draw) -> Result<u32, OutOfSpace> {
-        let first = self.space.take(self.ground(), count * PAGE_FRAMES, draw)?;
+        let first = self
+            .space
+            .take(self.ground(), count * PAGE_FRAMES, 0, draw)?;
         Ok(first / PAGE_FRAMES)
     }
 
@@ -668,6 +656,7 @@ impl Heap {
         };
         let class = slab.class();
         let shape = &TABLE[usize::from(class)];
+        self.note_stale(head, slab, index, bit);
         let free = slab.give_one(index, bit);
         let (ready, roomy) = (self.ready_blocks(class), self.roomy_blocks(class));
         if [1, ready, roomy, shape.blocks].contains(&(free as u32)) {
@@ -694,11 +683,6 @@ impl Heap {
         if self.entry(head) == Some(PageEntry::Slab { class }) {
             self.settle_slab(&mut lists, class, head);
         }
-    }
-
-    /// Makes the frames of a run available again, after the grace period.
-    pub fn release_run(&self, at: Offset, frames: u32) {
-        self.space.give(self.geometry.frame_at(at), frames);
     }
 
     /// Indexes up to `slabs_max` of the slabs found at the start. Returns `true` when none is left.
@@ -739,6 +723,7 @@ impl Heap {
         });
         let free_bytes = i64::from(slab.free()) * i64::from(shape.block_bytes);
         self.found_bytes.fetch_sub(free_bytes, Ordering::Relaxed);
+        self.note_found(page, &slab);
         self.slabs.insert(page, slab);
         self.settle_slab(&mut lists, class, page);
     }
@@ -766,6 +751,7 @@ impl Heap {
 
     /// Stops all changes to the medium that happen outside of transactions.
     pub fn close(&self) {
+        self.stale.is_closed.store(true, Ordering::Relaxed);
         for class in &self.classes {
             class.lock().closed = true;
         }

@@ -7,7 +7,7 @@
 
 use super::{
     Offset,
-    alloc::{Block, Claims},
+    alloc::{Block, Claims, Heap},
     changes::Changes,
     layout::{LANE_BYTES, LANE_HEADER_BYTES, PageEntry},
     log::Identity,
@@ -145,6 +145,8 @@ pub(super) struct LaneState {
     pub retired: Vec<Retired>,
     retired_bytes: u64,
     pub counters: Arc<Counters>,
+    /// The generation at which the log was last erased.
+    erased_generation: Option<u64>,
 }
 
 impl LaneState {
@@ -167,6 +169,7 @@ impl LaneState {
             retired: Vec::new(),
             retired_bytes: 0,
             counters,
+            erased_generation: None,
         };
         lane.rewind();
         lane
@@ -185,6 +188,20 @@ impl LaneState {
         self.chunk_end = self.header.plus(LANE_BYTES);
         self.seq = 0;
         self.allocated_bytes = 0;
+    }
+
+    /// Erases the first chunk of the log, which has old values. No transaction is running.
+    pub fn erase_log(&self, heap: &Heap) {
+        heap.erase(self.log_start().raw()..self.header.raw() + LANE_BYTES);
+    }
+
+    /// Like [`LaneState::erase_log`], if a transaction has run since the last call.
+    fn erase_used_log(&mut self, heap: &Heap) {
+        if self.erased_generation.replace(self.identity.generation)
+            != Some(self.identity.generation)
+        {
+            self.erase_log(heap);
+        }
     }
 
     /// Adds a freed block, which the caller counts. Returns `true` when it is time to hand the batch to the epochs.
@@ -212,10 +229,11 @@ pub struct Lane {
 }
 
 impl Lane {
-    /// Hands the blocks that the lane has freed to the epochs, without waiting for a full batch.
+    /// Hands the blocks that the lane has freed to the epochs, without waiting for a full batch. Erases its log.
     pub fn release_freed(&mut self, guard: &Guard) {
         if let Some(state) = &mut self.state {
             self.shared.defer_release(state, guard);
+            state.erase_used_log(&self.shared.heap);
         }
     }
 
@@ -226,6 +244,7 @@ impl Lane {
     pub fn give_back(&mut self, guard: &Guard) {
         if let Some(state) = &mut self.state {
             self.shared.defer_release(state, guard);
+            state.erase_used_log(&self.shared.heap);
             self.shared.heap.surrender(&mut state.claims);
         }
     }
@@ -235,6 +254,7 @@ impl Drop for Lane {
     fn drop(&mut self) {
         if let Some(mut state) = self.state.take() {
             self.shared.defer_release(&mut state, &crate::sync::pin());
+            state.erase_used_log(&self.shared.heap);
             self.shared.return_lane(state);
         }
     }

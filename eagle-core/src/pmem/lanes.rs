@@ -80,6 +80,13 @@ impl Lanes {
         self.returned.notify_one();
     }
 
+    /// Erases what earlier processes have left in the logs. Lanes that are checked out do that themselves.
+    pub fn erase_logs(&self, heap: &Heap) {
+        let stock = self.stock.lock();
+        stock.free.iter().for_each(|lane| lane.erase_log(heap));
+        heap.end_catching_up();
+    }
+
     /// Frees the pages of lanes. Returns false, and frees nothing, if a lane is still checked out.
     pub fn close(&self, heap: &Heap) -> bool {
         let mut stock = self.stock.lock();

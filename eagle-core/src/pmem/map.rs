@@ -11,6 +11,7 @@
 
 mod cache;
 mod private;
+mod wipe;
 mod write_back;
 
 use super::{MediumKind, dax, faults, in_place, own_blocks};

@@ -12,6 +12,7 @@
 //! - `log` is the undo log of a `lane`; `lanes` hands these out.
 //! - `extents`, `pages`, `space`, `slab` and `alloc` are the allocator; `page_walk` reads its page table;
 //!   `reserve` is what it sets aside for freeing, and `room` says how much is left.
+//! - `erasure` overwrites what was freed.
 //! - `clocks` keeps the times of reads beside the pool.
 //! - `ring` is the log ring, which holds the replication stream.
 //! - `tx` is how everything above changes anything; `recovery` completes or undoes what a crash cut off.
@@ -32,6 +33,7 @@ mod copy_tests;
 #[cfg(test)]
 mod crash_tests;
 mod dax;
+mod erasure;
 mod error;
 mod extents;
 #[cfg(test)]
@@ -89,6 +91,7 @@ mod tx;
 pub use alloc::{SparseSlab, Sparsest};
 pub use commit::Savepoint;
 pub use copy::copy;
+pub use erasure::ErasingRound;
 pub use error::{OpenError, OutOfSpace};
 pub use in_place::{Mover, moved_by};
 pub(crate) use inspect::Inspection;

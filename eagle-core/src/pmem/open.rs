@@ -412,6 +412,7 @@ fn assemble(
     }
     let recovered = found == Found::Existing && !superblock.clean;
     superblock.clean = false;
+    let is_stale = !std::mem::take(&mut superblock.is_erased) && found == Found::Existing;
     // Clear the closing note. It describes the data as they were when the pool was closed, and the data may change from here on.
     superblock.closing_note = 0;
     write_superblock(&medium, &mut superblock).map_err(io)?;
@@ -423,6 +424,9 @@ fn assemble(
     };
     let heap = Heap::new(medium, geometry, mapped, pages_max as u32).map_err(OpenError::Damaged)?;
     let pool = Pool::assemble(heap, superblock).map_err(OpenError::Damaged)?;
+    if is_stale {
+        pool.assume_stale();
+    }
     Ok((pool, report))
 }
 
@@ -465,6 +469,7 @@ fn new_superblock(options: &PoolOptions, geometry: Geometry, file: FileId) -> Su
         head_sums: HeadSums::default(),
         damaged_at: 0,
         closing_note: 0,
+        is_erased: false,
     }
 }
 

@@ -28,6 +28,8 @@ pub struct PageMap {
     unsure: Extents,
     /// Free frames whose storage is being returned. They are in none of the sets.
     leaving: u32,
+    /// Frames that are free or in the reserve, and are not [erased](super::erasure) yet.
+    pub stale: Extents,
 }
 
 impl PageMap {
@@ -54,6 +56,13 @@ impl PageMap {
     pub fn find_free(&mut self, first: u32, count: u32) {
         self.give(first, count);
         self.unsure.add(first, count);
+    }
+
+    /// Counts all free frames that were ever in use as stale.
+    pub fn assume_stale(&mut self) {
+        for (first, count) in self.free.parts_in(0, self.frontier * PAGE_FRAMES) {
+            self.stale.add(first, count);
+        }
     }
 
     /// Adds pages that have become accessible, and have storage.
@@ -186,7 +195,9 @@ impl PageMap {
     pub fn end_trim(&mut self, first: u32, count: u32, is_gone: bool) {
         self.leaving -= count;
         self.free.add(first, count);
-        if !is_gone {
+        if is_gone {
+            self.stale.remove(first, count);
+        } else {
             self.stored.add(first, count);
             self.unsure.add(first, count);
         }

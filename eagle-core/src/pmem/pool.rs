@@ -154,6 +154,8 @@ impl Pool {
     /// Otherwise the pool is left as after a crash, and an error is returned.
     pub fn close(self) -> io::Result<()> {
         let shared = &self.shared;
+        // Asked first, because the pages of lanes that closing frees have only erased logs.
+        let is_erased = self.is_erased();
         if !shared.lanes.close(&shared.heap) {
             return Err(io::Error::other("the pool is still being written to"));
         }
@@ -163,6 +165,7 @@ impl Pool {
         let sealed = self.seal_for_closing(&mut superblock);
         let synced = medium.map().sync(0, medium.end()).and(sealed);
         superblock.clean = synced.is_ok();
+        superblock.is_erased = superblock.clean && is_erased;
         // After a failure this is for the next process: the system has told the error to this one, and to nobody else.
         let written = open::write_superblock(medium, &mut superblock);
         synced.and(written)?;

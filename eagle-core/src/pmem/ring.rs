@@ -36,6 +36,7 @@
 
 mod reader;
 mod rescue;
+mod stale;
 
 pub use reader::RingReader;
 
@@ -163,6 +164,8 @@ struct Producer {
     waiting: usize,
     /// How often the ring was removed, or the stream replaced. Changes made before the next ring are in none.
     given_up: u64,
+    /// At most so many bytes below the floor are not erased.
+    left_behind: u64,
 }
 
 /// A thread or task that waits for the stream to grow.
@@ -345,18 +348,24 @@ impl Ring {
 
     #[cold]
     fn set_floor(&self, medium: &Medium, producer: &mut Producer, floor: u64) {
+        let before = producer.floor;
+        self.store_floor(medium, producer, floor);
+        if floor <= producer.head {
+            let (at, len) = producer.place.stretch(before, floor - before);
+            medium.expect_overwrite(at, len);
+        }
+    }
+
+    fn store_floor(&self, medium: &Medium, producer: &mut Producer, floor: u64) {
         producer.rescue_below(medium, floor);
         let before = std::mem::replace(&mut producer.floor, floor);
+        producer.left_behind = producer.left_behind.saturating_add(floor - before);
         self.floor.store(floor, Ordering::Relaxed);
         // A reader that sees a byte stored after this also sees this floor.
         fence(Ordering::Release);
         medium.store(RING_FLOOR, floor);
         medium.flush(RING_FLOOR, 8, Site::Ring);
         medium.fence(Site::Ring);
-        if floor <= producer.head {
-            let (at, len) = producer.place.stretch(before, floor - before);
-            medium.expect_overwrite(at, len);
-        }
     }
 }
 
@@ -577,6 +586,7 @@ impl Pool {
             .allocated_bytes
             .store(new.allocated_bytes(), Ordering::Release);
         producer.place = new;
+        producer.left_behind = 0;
         producer.floor = floor;
         ring.floor.store(floor, Ordering::Release);
         ring.size.is_on.store(bytes != 0, Ordering::Release);
@@ -688,6 +698,7 @@ impl Rebased<'_> {
         let producer = &mut *self.producer;
         (producer.head, producer.floor) = (head, head);
         producer.state = NO_STATE;
+        producer.left_behind = u64::MAX;
         producer.given_up += 1;
         producer.rescues.clear();
         producer.archiver = None;

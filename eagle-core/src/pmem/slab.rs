@@ -2,7 +2,8 @@
 //!
 //! A block is *busy* from the moment when a lane claims it until the grace period after its free has passed. The
 //! bitmap on the medium only has what must survive a crash. Only the lane that owns the slab may claim blocks, and it
-//! claims all free blocks of a bitmap word at once. Any thread may free blocks, with two atomic operations.
+//! claims all free blocks of a bitmap word at once. Any thread may free blocks, with two atomic operations. A round of
+//! [erasure](super::erasure) also claims blocks for a moment, under the class lock.
 //!
 //! Life of a slab: `Owned` by a lane; `Full` or listed when the lane has used it up; listed as `Thin` (some free
 //! blocks), `Ready` (worth allocating from) or `Roomy` (half free) as blocks are freed; then owned again, or `Draining` while
@@ -18,7 +19,7 @@ use std::{
     ptr,
     sync::{
         OnceLock,
-        atomic::{AtomicI32, AtomicPtr, AtomicU8, AtomicU32, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicI32, AtomicPtr, AtomicU8, AtomicU32, AtomicU64, Ordering},
     },
 };
 
@@ -45,8 +46,9 @@ pub enum SlabState {
 /// The in-memory state of a slab.
 #[derive(Debug)]
 pub struct Slab {
-    /// One bit for each block, set = busy. Bits beyond the last block are set.
-    busy: Box<[AtomicU64]>,
+    words: Box<[Word]>,
+    /// Whether the heap's list of the slabs with stale blocks has this one.
+    is_listed_stale: AtomicBool,
     /// The number of clear bits, roughly: between clearing a bit and adding it here, another thread may claim the
     /// block and subtract it, so the number can be negative for a moment. Without an owner it never exceeds the number
     /// of clear bits.
@@ -59,22 +61,35 @@ pub struct Slab {
     after: AtomicU32,
 }
 
+/// The state of 64 blocks.
+#[derive(Debug)]
+struct Word {
+    /// One bit for each block, set = busy. Bits beyond the last block are set.
+    busy: AtomicU64,
+    /// Set = the block was freed, and is not erased yet.
+    stale: AtomicU64,
+}
+
 impl Slab {
     /// A slab whose busy blocks are those of the given bitmap.
     pub fn new(class: u8, allocated: impl Fn(usize) -> u64) -> Slab {
         let shape = &TABLE[usize::from(class)];
         let mut free = 0i32;
-        let busy = (0..shape.bitmap_words())
+        let words = (0..shape.bitmap_words())
             .map(|word| {
                 let blocks = shape.blocks as usize - word * 64;
                 let beyond = if blocks >= 64 { 0 } else { !0 << blocks };
                 let bits = allocated(word) | beyond;
                 free += bits.count_zeros() as i32;
-                AtomicU64::new(bits)
+                Word {
+                    busy: AtomicU64::new(bits),
+                    stale: AtomicU64::new(0),
+                }
             })
             .collect();
         Slab {
-            busy,
+            words,
+            is_listed_stale: AtomicBool::new(false),
             free: AtomicI32::new(free),
             class,
             state: AtomicU8::new(SlabState::Full as u8),
@@ -96,12 +111,12 @@ impl Slab {
 
     #[inline]
     pub fn prefetch(&self, word: usize) {
-        crate::sync::prefetch(self.busy.as_ptr().wrapping_add(word));
+        crate::sync::prefetch(self.words.as_ptr().wrapping_add(word));
     }
 
     /// The busy bits of a word.
     pub fn busy_bits(&self, word: usize) -> u64 {
-        self.busy[word].load(Ordering::Relaxed)
+        self.words[word].busy.load(Ordering::Relaxed)
     }
 
     /// The state. It is certain only if the caller holds the class lock.
@@ -119,21 +134,61 @@ impl Slab {
     /// Claims all free blocks of the first word that has any, starting at word `from`. Returns the word's number and
     /// the claimed bits. Only the owner may call this.
     pub fn claim(&self, from: usize) -> Option<(usize, u64)> {
-        for (word, busy) in self.busy.iter().enumerate().skip(from) {
-            if busy.load(Ordering::Relaxed) != !0 {
-                // Other threads only clear bits, so a clear bit stays clear.
-                let claimed = !busy.fetch_or(!0, Ordering::AcqRel);
-                self.free
-                    .fetch_sub(claimed.count_ones() as i32, Ordering::AcqRel);
-                return Some((word, claimed));
-            }
+        let open = (from..self.words.len()).filter(|word| self.busy_bits(*word) != !0);
+        let mut claims = open.map(|word| (word, self.claim_of(word, !0)));
+        claims.find(|(_, claimed)| *claimed != 0)
+    }
+
+    /// Claims those of some blocks that are free, and returns them.
+    fn claim_of(&self, word: usize, bits: u64) -> u64 {
+        let claimed = bits & !self.words[word].busy.fetch_or(bits, Ordering::AcqRel);
+        self.free
+            .fetch_sub(claimed.count_ones() as i32, Ordering::AcqRel);
+        claimed
+    }
+
+    /// The stale bits of a word.
+    pub fn stale_bits(&self, word: usize) -> u64 {
+        self.words[word].stale.load(Ordering::SeqCst)
+    }
+
+    /// Marks blocks as stale. Returns whether the caller must put the slab on the list.
+    ///
+    /// This sets the bits and then reads the flag, and `claim_stale` clears the flag and then reads the bits. So one of the two sees the
+    /// other.
+    #[inline]
+    pub fn add_stale(&self, word: usize, bits: u64) -> bool {
+        self.words[word].stale.fetch_or(bits, Ordering::SeqCst);
+        !self.is_listed_stale.load(Ordering::SeqCst)
+            && !self.is_listed_stale.swap(true, Ordering::SeqCst)
+    }
+
+    /// Returns those of some claimed blocks that are stale. The caller erases them.
+    pub fn take_stale(&self, word: usize, claimed: u64) -> u64 {
+        self.words[word].stale.fetch_and(!claimed, Ordering::AcqRel) & claimed
+    }
+
+    /// Claims the free blocks that are stale, for a caller that has taken the slab off the list and holds the class lock. Returns them by
+    /// word, and whether the slab must be listed again, because stale blocks are still busy.
+    pub fn claim_stale(&self) -> (Vec<(usize, u64)>, bool) {
+        self.is_listed_stale.store(false, Ordering::SeqCst);
+        let (mut claims, mut is_left) = (Vec::new(), false);
+        for word in 0..self.words.len() {
+            let stale = self.stale_bits(word);
+            let claimed = if stale == 0 {
+                0
+            } else {
+                self.claim_of(word, stale)
+            };
+            is_left |= claimed != stale;
+            claims.extend((claimed != 0).then_some((word, claimed)));
         }
-        None
+        (claims, is_left)
     }
 
     /// Frees blocks of a word. The slab may be gone when this returns.
     pub fn give(&self, word: usize, bits: u64) {
-        self.busy[word].fetch_and(!bits, Ordering::AcqRel);
+        self.words[word].busy.fetch_and(!bits, Ordering::AcqRel);
         let count = bits.count_ones() as i32;
         self.free.fetch_add(count, Ordering::AcqRel);
     }
@@ -142,7 +197,7 @@ impl Slab {
     /// this returns.
     #[inline]
     pub fn give_one(&self, word: usize, bit: u64) -> i32 {
-        self.busy[word].fetch_and(!bit, Ordering::AcqRel);
+        self.words[word].busy.fetch_and(!bit, Ordering::AcqRel);
         self.free.fetch_add(1, Ordering::AcqRel) + 1
     }
 }

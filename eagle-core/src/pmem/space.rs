@@ -42,7 +42,8 @@ pub struct Space {
     used: AtomicU32,
     /// Held while the medium allocates storage.
     frames: Mutex<Frames>,
-    /// Held while storage is being returned; its frames cannot be found meanwhile. Lock it before `frames`.
+    /// Held while storage is being returned; its frames cannot be found meanwhile. Also held while frames are erased. Lock it
+    /// before `frames`.
     trimming: Mutex<()>,
     pub gauge: Gauge,
 }
@@ -56,6 +57,8 @@ struct Frames {
     limit: u32,
     /// Frames that the disk had room for when it was last looked at, including those that have storage.
     disk_limit: u32,
+    /// The frames that a round is erasing. They can be taken, but not used before `trimming` is unlocked.
+    erasing: Range<u32>,
 }
 
 impl Frames {
@@ -79,6 +82,7 @@ impl Space {
                 reserve: Reserve::default(),
                 limit: pages_max * PAGE_FRAMES,
                 disk_limit: u32::MAX,
+                erasing: 0..0,
             }),
             trimming: Mutex::new(()),
             gauge: Gauge::default(),
@@ -161,8 +165,15 @@ impl Space {
         }
     }
 
-    /// Takes `count` adjacent frames, and returns the first one. A number of whole pages starts at a page.
-    pub fn take(&self, on: Ground<'_>, count: u32, draw: Draw) -> Result<u32, OutOfSpace> {
+    /// Takes `count` adjacent frames, and returns the first one. A number of whole pages starts at a page. Erases their old content,
+    /// except for the first `filled` bytes, which the caller overwrites.
+    pub fn take(
+        &self,
+        on: Ground<'_>,
+        count: u32,
+        filled: usize,
+        draw: Draw,
+    ) -> Result<u32, OutOfSpace> {
         let taken = self.try_take(on, count, draw).or_else(|_| {
             // Perhaps the missing frames are just being trimmed.
             let _trimmed = self.trimming.lock();
@@ -172,8 +183,56 @@ impl Space {
             self.gauge.set_lack(lack);
             OutOfSpace
         })?;
+        let stale = self.take_stale(first, count);
         on.medium.sealer().reuse(on.bytes(first, count));
+        let unfilled = on.bytes(first, count).start + filled as u64;
+        for (first, count) in stale {
+            let bytes = on.bytes(first, count);
+            on.medium
+                .erase_written(bytes.start.max(unfilled)..bytes.end);
+        }
         Ok(first)
+    }
+
+    /// Returns the stale parts of frames that were just taken, once no round is erasing any of them.
+    fn take_stale(&self, first: u32, count: u32) -> Vec<(u32, u32)> {
+        let mut frames = self.frames.lock();
+        if frames.erasing.start < first + count && first < frames.erasing.end {
+            drop(frames);
+            let _erased = self.trimming.lock();
+            frames = self.frames.lock();
+        }
+        let stale = frames.map.stale.parts_in(first, count).collect();
+        frames.map.stale.remove(first, count);
+        stale
+    }
+
+    /// Counts all free frames as stale.
+    pub fn assume_stale(&self) {
+        self.frames.lock().map.assume_stale();
+    }
+
+    /// Whether no free frame is stale.
+    pub fn is_erased(&self) -> bool {
+        self.frames.lock().map.stale.total() == 0
+    }
+
+    /// Erases some stale frames, from the frame `from` on. Returns the frame to go on from, if there were any.
+    pub fn erase_step(&self, on: Ground<'_>, from: u32) -> Option<u32> {
+        const STEP_FRAMES: u32 = 256;
+        let _alone = self.trimming.lock();
+        let mut frames = self.frames.lock();
+        let (first, count) = frames.map.stale.parts_in(from, u32::MAX - from).next()?;
+        let count = count.min(STEP_FRAMES);
+        frames.erasing = first..first + count;
+        drop(frames);
+        let is_erased = on.wipe(first, count);
+        let mut frames = self.frames.lock();
+        frames.erasing = 0..0;
+        if is_erased {
+            frames.map.stale.remove(first, count);
+        }
+        Some(first + count)
     }
 
     fn try_take(&self, on: Ground<'_>, count: u32, draw: Draw) -> Result<u32, Lack> {
@@ -294,6 +353,7 @@ impl Space {
     pub fn give(&self, first: u32, count: u32) {
         let mut frames = self.frames.lock();
         frames.map.give(first, count);
+        frames.map.stale.add(first, count);
         self.show(&frames);
     }
 
@@ -390,7 +450,22 @@ impl Ground<'_> {
     fn discard(self, first: u32, count: u32) -> bool {
         let Range { start, end } = self.bytes(first, count);
         self.medium.sealer().exempt(start..end);
-        self.medium.map().discard(start, end - start).is_ok()
+        let map = self.medium.map();
+        // The system keeps its larger pages at both ends, which other frames use too.
+        map.discard(start, end - start).is_ok()
+            && (map.page_bytes() == FRAME_BYTES || self.wipe(first, count))
+    }
+
+    /// Zeroes free frames. Returns whether that worked.
+    fn wipe(self, first: u32, count: u32) -> bool {
+        let (bytes, pager) = (self.bytes(first, count), self.medium.pager());
+        self.medium.sealer().exempt(bytes.clone());
+        let note = |part: Range<u64>| {
+            pager
+                .iter()
+                .for_each(|pager| pager.note_written(part.start, FRAME_BYTES))
+        };
+        self.medium.map().wipe(bytes, note).is_ok()
     }
 }
 

@@ -97,6 +97,8 @@ pub struct Superblock {
     pub damaged_at: u64,
     /// The owner's word. It counts if the pool was closed cleanly.
     pub closing_note: u64,
+    /// The pool was closed with all its free space [erased](super::erasure).
+    pub is_erased: bool,
 }
 
 impl Superblock {
@@ -143,6 +145,7 @@ impl Superblock {
         for (place, word) in bytes[104..184].as_chunks_mut::<8>().0.iter_mut().zip(words) {
             place.copy_from_slice(&word.to_le_bytes());
         }
+        bytes[184] = u8::from(self.is_erased);
         let sum = crc32c::crc32c(&bytes[..CHECK_AT]);
         bytes[CHECK_AT..CHECK_AT + 4].copy_from_slice(&sum.to_le_bytes());
         bytes
@@ -177,6 +180,7 @@ impl Superblock {
             condition = Copies::OneLost;
             // Ignore the closing note of the valid copy. The unreadable copy may have been newer, and its note may have been cleared.
             best.closing_note = 0;
+            best.is_erased = false;
             // Adjust the sequence number, so that the next update writes the unreadable copy first. Otherwise a crash during that update
             // could destroy the only valid copy.
             best.sequence += u64::from(best.home() == lost as u64 * SUPERBLOCK_BYTES);
@@ -272,6 +276,7 @@ impl Superblock {
             },
             damaged_at: u64_at(168),
             closing_note: u64_at(176),
+            is_erased: u64_at(184) == 1,
         })
     }
 }
@@ -285,6 +290,7 @@ mod tests {
             clean: sequence.is_multiple_of(3),
             unstored: sequence % 3 == 1,
             has_bitmaps_apart: sequence % 5 == 4,
+            is_erased: false,
             sequence,
             pool_id: [1; 16],
             hash_seed: [2; 16],

@@ -116,10 +116,21 @@ impl<'p> Tx<'p> {
     #[inline]
     #[cfg_attr(test, track_caller)]
     pub fn alloc(&mut self, size: usize) -> Result<Offset, OutOfSpace> {
+        self.alloc_to_fill(size, 0)
+    }
+
+    /// Like [`Tx::alloc`]. The caller overwrites the first `filled` bytes, so these need not be [erased](super::erasure).
+    #[inline]
+    #[cfg_attr(test, track_caller)]
+    pub(crate) fn alloc_to_fill(
+        &mut self,
+        size: usize,
+        filled: usize,
+    ) -> Result<Offset, OutOfSpace> {
         self.reserve_name()?;
         let block = match self.lane.reuse {
-            None => self.take_block(size)?,
-            Some(_) => self.reuse_or_take_block(size)?,
+            None => self.take_block(size, filled)?,
+            Some(_) => self.reuse_or_take_block(size, filled)?,
         };
         let is_logged = !self.medium().leaves_out(Part::Entry);
         match block.extent {
@@ -135,20 +146,24 @@ impl<'p> Tx<'p> {
     }
 
     #[inline]
-    fn take_block(&mut self, size: usize) -> Result<Block, OutOfSpace> {
+    fn take_block(&mut self, size: usize, filled: usize) -> Result<Block, OutOfSpace> {
         let heap = self.pool.heap();
-        let block = heap.alloc(&mut self.lane.claims, size, self.draw)?;
+        let block = heap.alloc(&mut self.lane.claims, (size, filled), self.draw)?;
         self.lane.allocated_bytes += block.bytes();
         Ok(block)
     }
 
     #[cold]
-    fn reuse_or_take_block(&mut self, size: usize) -> Result<Block, OutOfSpace> {
+    fn reuse_or_take_block(&mut self, size: usize, filled: usize) -> Result<Block, OutOfSpace> {
         let Some(block) = self.lane.reuse.as_mut().and_then(|reuse| reuse.take(size)) else {
-            return self.take_block(size);
+            return self.take_block(size, filled);
         };
         // SAFETY: the block is busy, since the allocator has not got it back.
         unsafe { self.pool.heap().clocks.clear(block.at) };
+        let at = block.at.raw();
+        self.pool
+            .heap()
+            .erase(at + filled as u64..at + block.bytes());
         Ok(block)
     }
 

@@ -107,7 +107,7 @@ pub use types::stream::{
     ConsumerImage, ConsumerRef, DeliveryOrder, GroupImage, GroupRef, Message, MessageImage,
     NodeEntry, NodeImage, Pending, PendingImage, ProducersImage, ProducersRef, RELEASED, Retention,
     StreamEdit, StreamEntry, StreamFields, StreamId, StreamImage, StreamNode, StreamRef, Trim,
-    TrimTo,
+    TrimTo, blanked,
 };
 pub use types::string::large::{LARGE_STRING_BYTES_MIN, Piece};
 pub use types::string::lent::LentString;

@@ -532,7 +532,7 @@ impl Draft<'_> {
         let ttl = self.ttl_at.unwrap_or(0).to_le_bytes();
         let lengths = &lengths[..8 * usize::from(wide)];
         let ttl = &ttl[..8 * usize::from(room)];
-        let at = writer.alloc(8 + lengths.len() + ttl.len() + key_len + value_len)?;
+        let at = writer.alloc_filled(8 + lengths.len() + ttl.len() + key_len + value_len)?;
         let head = first.to_le_bytes();
         if lengths.len() + ttl.len() + zeros.len() == 0 {
             writer.fill_pieces(at, [&head, self.key, value]);

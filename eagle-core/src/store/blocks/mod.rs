@@ -3,6 +3,7 @@
 mod blob;
 mod expansion;
 mod reader;
+mod shortened;
 mod writer;
 
 pub(super) use blob::{Blob, Draft, HAS_TTL, entry_of, has_ttl, write_lean};

@@ -18,6 +18,7 @@ use smallvec::SmallVec;
 use std::sync::atomic::AtomicU64;
 
 use super::reader::{Pending, Reader};
+use super::shortened::Shortened;
 use crate::pmem::{Offset, OutOfSpace, Pool, Tx};
 use crate::store::dash::hash::{Hash, KeyHasher};
 use crate::store::dash::layout::Record;
@@ -47,6 +48,7 @@ pub(in crate::store) struct WriterState<'a> {
     pub(in crate::store) expanded_bytes: u64,
     /// The plain bytes of the elements that this transaction has popped from compressed chunks. It may push them to another list.
     pub(in crate::store) popped_bytes: u64,
+    pub(in crate::store) shortened: Shortened,
 }
 
 impl<'a> WriterState<'a> {
@@ -60,6 +62,7 @@ impl<'a> WriterState<'a> {
             has_dictionary_words: false,
             expanded_bytes: 0,
             popped_bytes: 0,
+            shortened: Shortened::default(),
         }
     }
 }
@@ -116,6 +119,18 @@ impl<'a> PoolWriter<'_, 'a> {
     /// A fresh block of at least `bytes` bytes, to be [filled](PoolWriter::fill).
     #[cfg_attr(test, track_caller)]
     pub(in crate::store) fn alloc(&mut self, bytes: usize) -> Result<u64, StoreError> {
+        self.alloc_to_fill(bytes, 0)
+    }
+
+    /// Like [`PoolWriter::alloc`], for a caller that fills all `bytes`.
+    #[cfg_attr(test, track_caller)]
+    pub(in crate::store) fn alloc_filled(&mut self, bytes: usize) -> Result<u64, StoreError> {
+        self.alloc_to_fill(bytes, bytes)
+    }
+
+    #[inline]
+    #[cfg_attr(test, track_caller)]
+    fn alloc_to_fill(&mut self, bytes: usize, filled: usize) -> Result<u64, StoreError> {
         debug_assert!(
             !self.state.pending.is_some(),
             "a change goes on after its publish"
@@ -123,7 +138,7 @@ impl<'a> PoolWriter<'_, 'a> {
         if bytes > Pool::BLOCK_BYTES_MAX {
             return Err(StoreError::OutOfSpace);
         }
-        Ok(self.state.tx.alloc(bytes)?.raw())
+        Ok(self.state.tx.alloc_to_fill(bytes, filled)?.raw())
     }
 
     /// A fresh block in the place of one of the same size. A full pool has room for it in its reserve.
@@ -254,6 +269,7 @@ impl WordsMut for PoolWriter<'_, '_> {
 
     #[cfg_attr(test, track_caller)]
     fn free(&mut self, at: u64) -> Result<(), StoreError> {
+        self.state.shortened.forget(at);
         Ok(self.state.tx.free(Offset::from_raw(at))?)
     }
 

@@ -54,7 +54,7 @@ impl View<'_> {
             .inspect_err(|_| self.rollback_to(savepoint))
     }
 
-    fn flush_dictionaries(&mut self) -> Result<(), StoreError> {
+    pub(in crate::store) fn flush_dictionaries(&mut self) -> Result<(), StoreError> {
         let keyspace = self.keyspace();
         keyspace.restart_training();
         *keyspace.compression.counts.lock() = Default::default();

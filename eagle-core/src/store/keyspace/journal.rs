@@ -256,6 +256,25 @@ impl Keyspace {
         (at == end).then_some(notes)
     }
 
+    /// Erases the names in the ring, if it has no note from `position` on. Nobody may need the earlier ones: a reader finds them lost.
+    pub fn erase_journal(&self, position: u64) {
+        let _notes = self.journal.notes.lock();
+        let is_due = self.journal_head() == position && self.may_erase();
+        let Some(block) = self.journal_block().filter(|_| is_due) else {
+            return;
+        };
+        // No note begins with this word. Zero would be the note of the empty key.
+        const ERASED: u64 = u64::MAX;
+        for at in (0..position.min(RING_BYTES))
+            .step_by(8)
+            .map(|at| in_ring(block, at))
+        {
+            if self.pool.load_u64(at, Relaxed) != ERASED {
+                self.pool.persist_words(at, &[ERASED]);
+            }
+        }
+    }
+
     /// Frees the memory of the notes before `position`.
     pub fn journal_release(&self, position: u64) {
         const KEPT_CAPACITY: usize = 1 << 14;

@@ -3,6 +3,7 @@
 mod arrays;
 pub(super) mod compression;
 pub(super) mod dictionaries;
+mod erasure;
 mod hidden;
 pub(super) mod interest;
 pub(super) mod journal;

@@ -84,6 +84,13 @@ impl<'a> View<'a> {
                 }
                 self.settle_books();
                 drop(uncounted);
+                if let Some(state) = self
+                    .state
+                    .as_mut()
+                    .filter(|state| !state.shortened.is_empty())
+                {
+                    std::mem::take(&mut state.shortened).erase(&self.reader());
+                }
             }
             // The view has changed nothing, but the record must be logged all the same.
             (None, Some(record)) => ring_head = self.keyspace.append_to_ring(record),
@@ -104,6 +111,7 @@ impl<'a> View<'a> {
         assert!(!self.locks.any(), "the view has ended");
         if let Some(state) = &mut self.state {
             (state.later, state.expanded_bytes, state.popped_bytes) = (false, 0, 0);
+            state.shortened = Default::default();
             state.tx.use_reserve(false);
             self.start = Some(state.tx.savepoint());
         }

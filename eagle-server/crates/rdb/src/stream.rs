@@ -120,11 +120,15 @@ fn packed(node: &StreamNode<'_>) -> Vec<u8> {
             push(&mut out, fields);
             elements += 1 + fields;
         }
+        let mut push_text = |text: &[u8]| match entry.deleted {
+            true => out.push(&eagle_core::store::blanked(text)),
+            false => out.push(text),
+        };
         for (name, value) in entry.fields {
             if !entry.same_names {
-                out.push(name);
+                push_text(name);
             }
-            out.push(value);
+            push_text(value);
         }
         push(&mut out, elements);
     }

@@ -13,6 +13,8 @@
 //!
 //! A compressed chunk keeps the state and the size of its space. So elements can be taken off it too, which needs no room in the pool.
 
+use std::ops::Range;
+
 use super::{Chunks, End};
 use crate::store::blocks::{PoolWriter, Reader};
 use crate::store::btree::LeafEntry;
@@ -356,6 +358,32 @@ impl Chunk {
             End::Tail => state.end -= bytes,
         }
         state.raw()
+    }
+
+    /// Has the first or last `bytes` of the run erased after the commit, which takes them off.
+    pub(super) fn note_removal(&self, writer: &mut PoolWriter<'_, '_>, bytes: usize, end: End) {
+        let removed = match end {
+            End::Head => self.state.start..self.state.start + bytes,
+            End::Tail => self.state.end - bytes..self.state.end,
+        };
+        if !self.is_compressed() {
+            writer
+                .state
+                .shortened
+                .note(self.at, removed, Chunk::erase_spare);
+        }
+    }
+
+    /// Erases the part of a range of the space that lies beside the run.
+    fn erase_spare(reader: &Reader<'_>, at: u64, removed: Range<usize>) {
+        let (start, end) = Chunk::load(reader, at).bounds();
+        let place = |byte: usize| at + HEAD_BYTES + byte as u64;
+        reader
+            .pool
+            .erase(place(removed.start)..place(removed.end.min(start)));
+        reader
+            .pool
+            .erase(place(removed.start.max(end))..place(removed.end));
     }
 
     /// Whether the state fits the space.

@@ -200,6 +200,7 @@ impl Large {
             End::Tail => run.without(0, count),
         };
         let bytes = run.byte_len() - left.byte_len();
+        chunk.note_removal(writer, bytes, end);
         writer.publish(chunk.at, chunk.shortened(bytes, count, end))
     }
 }

@@ -253,6 +253,7 @@ impl<'a> StreamEdit<'_, '_, 'a> {
             let mut state = node.state;
             state.delete(1);
             state.head = entries.at();
+            node.note_trimmed(writer, state.head);
             node::store_state(writer, node.at, &node.state, &state)?;
             self.note_read(&head);
             return Ok(true);

@@ -26,6 +26,7 @@
 //! The first four words are those of every large collection; the fourth says what the trash has before it. In a
 //! header it may also name a block of idempotent producers (`producers`).
 
+mod blank;
 mod check;
 mod compressed;
 mod defrag;
@@ -50,6 +51,7 @@ use crate::store::blocks::{Blob, PoolWriter, Reader};
 use crate::store::dash::{Words, WordsMut};
 use crate::store::entry::TypeCode;
 use crate::store::error::StoreError;
+pub use blank::blanked;
 pub use edit::StreamEdit;
 pub use id::StreamId;
 pub use image::{ConsumerImage, GroupImage, NodeImage, PendingImage, StreamImage};

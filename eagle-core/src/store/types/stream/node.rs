@@ -15,7 +15,7 @@
 //!              values, each with its length in front; with its name before it unless the names are the same
 //! ```
 //!
-//! The bytes that a node already uses are never changed. A new entry is appended after them, and becomes visible when the node's header is
+//! The bytes of an entry change only when it is removed and [erased](super::blank). A new entry is appended after them, and becomes visible when the node's header is
 //! updated. Trimming only moves the head forward, and all entries before the head count as deleted. Deleting an entry in the middle
 //! rewrites the node.
 //!
@@ -314,11 +314,16 @@ impl<'a> Node<'a> {
 
     /// The entries that are not trimmed. Those before them are all deleted.
     pub(in crate::store) fn untrimmed(&self) -> Entries<'a> {
+        self.entries_from(self.state.head)
+    }
+
+    /// The entries from the one that begins at the offset `at`.
+    pub(super) fn entries_from(&self, at: usize) -> Entries<'a> {
         let mut entries = self.entries();
-        if self.state.head > self.entries_at
-            && let Some(rest) = self.body.get(self.state.head - HEADER_BYTES..)
+        if at > self.entries_at
+            && let Some(rest) = self.body.get(at - HEADER_BYTES..)
         {
-            (entries.at, entries.rest) = (self.state.head, rest);
+            (entries.at, entries.rest) = (at, rest);
         }
         entries
     }
@@ -357,11 +362,14 @@ impl<'a> Node<'a> {
         state
     }
 
-    /// The state and the body with one more entry marked as deleted.
-    pub(in crate::store) fn without(&self, entry: &NodeEntry<'_>) -> (NodeWords, Vec<u8>) {
+    /// The state and the body with one more entry marked as deleted, and erased.
+    pub(in crate::store) fn without(&self, entry: &NodeEntry<'a>) -> (NodeWords, Vec<u8>) {
         let (mut state, mut body) = (self.state, self.body.to_vec());
         state.delete(1);
         body[entry.at - HEADER_BYTES] |= DELETED;
+        for (at, text) in self.own_texts(entry) {
+            body[at..at + text.len()].copy_from_slice(&super::blanked(text));
+        }
         (state, body)
     }
 }
@@ -635,7 +643,7 @@ fn listpack_int(value: i64) -> u64 {
 }
 
 /// Bytes of a string in a listpack, back length included.
-fn listpack_string(text: &[u8]) -> u64 {
+pub(super) fn listpack_string(text: &[u8]) -> u64 {
     if text.len() <= integer::I64_CHARS_MAX
         && let Some(value) = integer::parse_i64(text)
     {

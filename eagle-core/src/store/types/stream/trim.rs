@@ -90,6 +90,7 @@ impl StreamEdit<'_, '_, '_> {
             removed += u64::from(!entry.deleted);
         }
         state.delete(removed as u32);
+        node.note_trimmed(&mut self.change.writer, state.head);
         node::store_state(&mut self.change.writer, node.at, &node.state, &state)?;
         Ok(removed)
     }

@@ -1,0 +1,54 @@
+//! Zeroes ranges of the file by system calls, which map no page, and return an error where a store would end the process.
+
+use super::Mapping;
+use crate::pmem::MediumKind;
+use crate::pmem::erasure::pieces;
+use crate::pmem::layout::{FRAME_BYTES, PAGE_BYTES};
+use rustix::fs::{self, FallocateFlags, SeekFrom};
+use rustix::io::Errno;
+use std::io;
+use std::ops::Range;
+
+/// A file system may zero a range by freeing its blocks and allocating others. That is safe only while it has this many bytes free.
+const FREE_BYTES_MIN: u64 = 256 << 20;
+
+impl Mapping {
+    /// Zeroes whole frames that nobody accesses. They keep their storage. `written` gets the ranges that this brings into memory.
+    pub fn wipe(&self, bytes: Range<u64>, written: impl Fn(Range<u64>)) -> io::Result<()> {
+        let Some(file) = &self.file else {
+            return Ok(());
+        };
+        let bytes = match fs::seek(file, SeekFrom::Data(bytes.start)) {
+            Ok(at) if at < bytes.end => at / FRAME_BYTES * FRAME_BYTES..bytes.end,
+            Ok(_) | Err(Errno::NXIO) => return Ok(()),
+            Err(error) => return Err(error.into()),
+        };
+        let has_room = || {
+            fs::fstatvfs(file)
+                .is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) >= FREE_BYTES_MIN)
+        };
+        if self.kind == MediumKind::File && !self.needs_new_blocks() && has_room() {
+            // This neither reads nor writes the data, and drops their pages from memory.
+            let (how, len) = (
+                FallocateFlags::ZERO_RANGE | FallocateFlags::KEEP_SIZE,
+                bytes.end - bytes.start,
+            );
+            match fs::fallocate(file, how, bytes.start, len) {
+                Ok(()) => return Ok(()),
+                Err(Errno::OPNOTSUPP) => {}
+                Err(_) => self.allocate(bytes.start, len)?,
+            }
+        }
+        let mut frame = [0; FRAME_BYTES as usize];
+        let stored = pieces(bytes, PAGE_BYTES).filter(|piece| self.has_data(piece));
+        // Frame by frame: the kernel would keep a longer write as one large folio, and write all of it for each later change.
+        for part in stored.flat_map(|piece| pieces(piece, FRAME_BYTES)) {
+            self.read(part.start, &mut frame)?;
+            if frame != [0; FRAME_BYTES as usize] {
+                self.write_to_file(part.start, &[0; FRAME_BYTES as usize])?;
+            }
+            written(part);
+        }
+        Ok(())
+    }
+}
