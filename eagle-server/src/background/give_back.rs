@@ -5,9 +5,11 @@
 //!
 //! - It checks the free space on the pool's disk, and keeps some disk space reserved for the pool.
 //! - It gives the pool's file its own disk blocks where the file shares blocks with a copy.
+//! - It [erases](super::erasure) removed data.
 //! - It keeps a cache within the memory limit of its container.
 
 use crate::background::cache_size::Follower;
+use crate::background::erasure::Eraser;
 use crate::background::pool_disk::Unsharing;
 use crate::node::Node;
 use crate::node::spare_time::SpareTime;
@@ -85,8 +87,9 @@ pub fn run(node: &Node, stop: &AtomicBool) {
         least_bytes: 0,
     };
     let mut cache_size = Follower::new(node);
+    let mut eraser = Eraser::new();
     while progress::goes_on(stop) {
-        node.rest(PERIOD, false);
+        node.rest(PERIOD, eraser.is_busy());
         if let Some(cache_size) = &mut cache_size {
             cache_size.follow(node);
         }
@@ -133,6 +136,9 @@ pub fn run(node: &Node, stop: &AtomicBool) {
             if !spare.is_there() {
                 std::thread::sleep(started.elapsed() * (DUTY - 1));
             }
+        }
+        if !node.process.debug.cron_paused.load(Ordering::Relaxed) {
+            eraser.follow(node);
         }
     }
 }

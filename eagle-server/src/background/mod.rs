@@ -9,6 +9,7 @@ pub mod cron;
 mod damage;
 mod defrag;
 mod disk_failover;
+pub(crate) mod erasure;
 mod give_back;
 mod idle_clients;
 mod memory_bound;

@@ -285,6 +285,13 @@ impl<'n> Keeper<'n> {
             .is_ok_and(|state| !state.has_reached(goal))
         {}
         self.store_if_due(true);
+        if keyspace.may_erase() {
+            keyspace.free_index_parts(&mut self.worker);
+            keyspace.erase_journal(match keyspace.journal_is_on() {
+                true => indexes.checkpoint.lock().position,
+                false => keyspace.journal_head(),
+            });
+        }
     }
 
     /// Starts eviction and purges, and holds writers back, as the memory of the indexes requires.

@@ -23,6 +23,12 @@ impl MemoryRelease {
         self.asked.send_replace(());
     }
 
+    /// Returns a test for a thread that cannot wait: whether threads were asked since its last call.
+    pub fn watch(&self) -> impl FnMut() -> bool + use<> {
+        let mut asked = self.asked.subscribe();
+        move || asked.borrow_and_update().has_changed()
+    }
+
     /// Calls `give` whenever threads are asked. Never returns.
     pub async fn obey(&self, give: impl Fn()) {
         let mut asked = self.asked.subscribe();

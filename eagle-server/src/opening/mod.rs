@@ -14,6 +14,7 @@
 
 mod append_only;
 mod damaged;
+mod earlier_files;
 mod log_place;
 mod old_pool;
 mod own_pool;
@@ -32,6 +33,7 @@ use append_only::Files;
 pub use damaged::refusal;
 use eagle_base::config::{Config, Live};
 use eagle_base::process::boot_id;
+use eagle_base::whole_file::access::Chosen;
 use eagle_base::whole_file::superseded::SupersededPool;
 use eagle_core::pmem::{
     MediumKind, Mover, Summary, addressable, closing_note, is_unstored, moved_by, set_aside,
@@ -45,6 +47,7 @@ use eagle_persist::lineage::{self, LOADING};
 use eagle_persist::load::{Marks, fingerprint, is_short_fingerprint, marks_of};
 use eagle_persist::old_pool::{OldPool, Reason, find_released};
 use eagle_persist::shm_pool::ShmPool;
+pub(crate) use earlier_files::close_earlier_files;
 pub use log_place::settle_log_place;
 pub use old_pool::restore;
 pub use place::{free_bytes, settle_place};

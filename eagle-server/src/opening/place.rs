@@ -13,8 +13,10 @@ use rustix::io::Errno;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Checks the place of the pool file. Turns the pool off for a pure cache that may not write there.
+/// Checks the place of the pool file. Turns the pool off for a pure cache that may not write there. All files that the server
+/// creates from here on are private.
 pub fn settle_place(config: &Live) -> Result<(), String> {
+    eagle_base::whole_file::access::close_to_others();
     let settings = config.snapshot();
     if settings.pool.pool_path == SHM_PREFIX {
         return Err(

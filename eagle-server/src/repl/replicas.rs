@@ -232,6 +232,8 @@ pub struct Replicas {
     asked_at: AtomicU64,
     /// Since when no replica has followed the stream (Unix seconds).
     left_at_s: AtomicU64,
+    /// Whether another node may have a part of the stream.
+    is_known: AtomicBool,
     /// For replicas whose stream is recoded.
     pub barrier: Barrier,
     /// The omissions of recoded replicas, also of those that are not connected now.
@@ -262,6 +264,7 @@ impl Replicas {
             acknowledged: Notify::new(),
             asked_at: AtomicU64::new(0),
             left_at_s: AtomicU64::new(now_s),
+            is_known: AtomicBool::new(false),
             barrier: Barrier::default(),
             accounts: Accounts::default(),
             releases: Releases::default(),
@@ -297,6 +300,7 @@ impl Replicas {
             replica.unsent.lock().recoding = Some(recoding);
         }
         if !replica.offer.snapshot_only {
+            self.is_known.store(true, Ordering::Release);
             self.followers.fetch_add(1, Ordering::AcqRel);
         }
         client.is_replica.store(true, RELAXED);
@@ -343,6 +347,17 @@ impl Replicas {
         }
         // Read after the number of followers: the last one sets this time before it lowers the number.
         now_s.saturating_sub(self.left_at_s.load(RELAXED)) <= ttl_s
+    }
+
+    /// Notes that another node may ask for the stream from now on, although it has not followed this process.
+    pub fn expect_return(&self) {
+        self.left_at_s.store(eagle_base::clock::steady_s(), RELAXED);
+        self.is_known.store(true, Ordering::Release);
+    }
+
+    /// Like [`Replicas::want_backlog`], but false if there has never been a replica.
+    pub fn may_resume(&self, ttl_s: u64, now_s: u64) -> bool {
+        self.is_known.load(Ordering::Acquire) && self.want_backlog(ttl_s, now_s)
     }
 
     /// Only replicas that are online and whole count.

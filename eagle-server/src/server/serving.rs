@@ -1,6 +1,6 @@
 //! From the first listener to the last thread: loading, serving, and the order in which all work ends.
 
-use crate::background::cron;
+use crate::background::{cron, erasure};
 use crate::command;
 use crate::command::{append_log, own_files, replacement, unclean_pool};
 use crate::net::{Listener, Listening, Pool};
@@ -33,6 +33,7 @@ pub(super) async fn serve_until_shutdown(
     bus: Option<&mut cluster::start::Running>,
     service_manager: &ServiceManager,
 ) -> Result<Option<u64>, String> {
+    let found_ring_head = node.keyspace.ring_head();
     let settings = node.config.snapshot();
     let pool = Pool::start(node, reserve_workers(node, worker_count(&settings)))
         .map_err(|error| format!("Can't start the workers: {error}"))?;
@@ -99,6 +100,11 @@ pub(super) async fn serve_until_shutdown(
             Err(error)
         }
         _ => {
+            crate::opening::close_earlier_files(&node.config.snapshot());
+            if node.keyspace.ring_state().floor < found_ring_head {
+                // An earlier process has kept the backlog, perhaps for a replica.
+                node.replication.replicas.expect_return();
+            }
             command::foreign_keys::start(node);
             background = Some(
                 cron::Background::start(node)
@@ -163,6 +169,9 @@ pub(super) async fn serve_until_shutdown(
     let digest = is_held.then(|| own_files::digest(node)).flatten();
     node.keyspace.seals().set_closing_note(digest.unwrap_or(0));
     memory.join();
+    if node.process.is_serving.load(Ordering::Acquire) {
+        erasure::finish(node, is_held);
+    }
     outcome.map(|()| digest)
 }
 

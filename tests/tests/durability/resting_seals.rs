@@ -232,12 +232,12 @@ fn damage_in_free_space_stops_nothing() {
     let [first, second, third] = ["first", "other", "third"].map(|text| text.repeat(1800));
     let request = ["MSET", "first", &first, "other", &second, "third", &third];
     client.call(&request).assert_ok();
+    let at = PoolImage::read(&pool).places_of("thirdthird")[10];
     call(&mut client, "DEL other third").int();
     assert!(server.stop().success());
-    let image = PoolImage::read(&pool);
-    let at = image.places_of("thirdthird")[10];
-    assert!((image.sealed_frames()).contains(&(at / FRAME_BYTES * FRAME_BYTES)));
     flip(&pool, at);
+    let image = PoolImage::read(&pool);
+    assert!((image.sealed_frames()).contains(&(at / FRAME_BYTES * FRAME_BYTES)));
     check_pool(&pool);
     server.start();
     wait_until("the log to tell", LONG, || {

@@ -127,8 +127,22 @@ impl Target {
     }
 }
 
+/// Opens the log. After a rotation, the new file gets the mode of the first one: the server has narrowed its umask since, for its data.
 fn open(path: &PathBuf) -> io::Result<File> {
-    OpenOptions::new().create(true).append(true).open(path)
+    static FIRST_MODE: OnceLock<Option<std::fs::Permissions>> = OnceLock::new();
+    let (file, is_new) = match OpenOptions::new().append(true).open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => (
+            OpenOptions::new().create(true).append(true).open(path)?,
+            true,
+        ),
+        opened => (opened?, false),
+    };
+    let mode = FIRST_MODE.get_or_init(|| file.metadata().ok().map(|found| found.permissions()));
+    if let Some(mode) = mode.as_ref().filter(|_| is_new) {
+        // Not every file system has permissions.
+        let _ = file.set_permissions(mode.clone());
+    }
+    Ok(file)
 }
 
 static SYSLOG: OnceLock<Syslog> = OnceLock::new();

@@ -30,7 +30,11 @@ pub fn write(
     format: Format,
     omits: impl Fn(&[u8]) -> bool,
 ) -> io::Result<Salvaged> {
-    let draft = Draft::create(path.with_added_extension("new"), path, 0o666)?;
+    let draft = Draft::create(
+        path.with_added_extension("new"),
+        path,
+        eagle_base::whole_file::access::PRIVATE,
+    )?;
     let out = BufWriter::new(draft.file());
     let mut writer = RdbWriter::begin_for(out, format, Compression::Lzf, true)?;
     let (server, release) = format.author();

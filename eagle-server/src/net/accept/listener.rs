@@ -116,6 +116,8 @@ pub fn bind_unix(path: &Path, mode: u32) -> io::Result<Listener> {
     let listener = UnixListener::bind(path)?;
     if mode != 0 {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))?;
+    } else {
+        eagle_base::whole_file::access::open_to_others(path, 0o777);
     }
     Ok(Listener::Unix(listener, path.to_owned()))
 }

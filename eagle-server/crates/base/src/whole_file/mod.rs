@@ -16,6 +16,7 @@
 //! Every system call first goes through `faults`, where tests can make it fail, and then through [`disk`], which is
 //! also used for files that grow.
 
+pub mod access;
 pub mod disk;
 mod faults;
 #[cfg(any(test, feature = "testing"))]
@@ -30,6 +31,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use access::Chosen;
 use faults::Call;
 
 /// A file that will replace another one.
@@ -48,8 +50,20 @@ struct Name {
 }
 
 impl Draft {
-    /// Creates a draft at `path`, which must be in the folder of `target`. The umask applies to `mode`.
+    /// Creates a draft at `path`, which must be in the folder of `target`. The umask applies to `mode`. Unless `mode` is for the owner
+    /// alone, the draft keeps what the operator has [chosen](Chosen) for the target.
     pub fn create(path: PathBuf, target: &Path, mode: u32) -> io::Result<Draft> {
+        let chosen = Chosen::of(target).filter(|_| mode & 0o077 != 0);
+        Draft::create_as(path, target, mode, chosen)
+    }
+
+    /// Like [`Draft::create`], for the successor of a file that has another name than `target`.
+    pub fn create_as(
+        path: PathBuf,
+        target: &Path,
+        mode: u32,
+        chosen: Option<Chosen>,
+    ) -> io::Result<Draft> {
         // An earlier process with the same PID may have left a draft at this path.
         match disk::remove(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -57,8 +71,9 @@ impl Draft {
         }
         faults::pass(Call::Create)?;
         let mut options = OpenOptions::new();
-        options.read(true).write(true).create_new(true).mode(mode);
-        let file = disk::create(&options, &path)?;
+        options.read(true).write(true).create_new(true);
+        let file = disk::create(options.mode(Chosen::first_mode(chosen, mode)), &path)?;
+        chosen.inspect(|chosen| chosen.apply(&file));
         Ok(Draft {
             file,
             name: Name {

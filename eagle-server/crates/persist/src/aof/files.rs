@@ -15,12 +15,13 @@ use super::written::{ASIDE_BYTES_MAX, Ledger, Resume, StreamEnd, written_from};
 use crate::disposal::{self, Kind};
 use crate::snapshot::Cut;
 use eagle_base::propagation::label;
+use eagle_base::whole_file::access::{Chosen, PRIVATE};
 use eagle_base::whole_file::{Draft, disk, sync_folder};
 use eagle_core::store::Keyspace;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -495,7 +496,17 @@ fn create(place: &AofPlace, name: &OsStr, cut: &Cut) -> io::Result<(Arc<GrowingF
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    let file = disk::create(File::options().append(true).create_new(true), &path)?;
+    // The new file succeeds the last one.
+    let last = read(place).ok().and_then(|manifest| {
+        manifest
+            .live()
+            .next_back()
+            .map(|part| place.path_of(&part.name))
+    });
+    let (chosen, mut options) = (last.as_deref().and_then(Chosen::of), File::options());
+    options.append(true).create_new(true);
+    let file = disk::create(options.mode(Chosen::first_mode(chosen, PRIVATE)), &path)?;
+    chosen.inspect(|chosen| chosen.apply(&file));
     let mut head = Vec::new();
     if let Some(db) = label::selected(&cut.label) {
         requests::select(&mut head, db);

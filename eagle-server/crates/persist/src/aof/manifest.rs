@@ -12,6 +12,7 @@
 use super::left_at::LeftAtLine;
 use crate::disposal::{self, Kind};
 use eagle_base::config::Config;
+use eagle_base::whole_file::access::Chosen;
 use eagle_base::whole_file::{Draft, disk, sync_folder};
 use eagle_core::text::plain::plain;
 use eagle_core::text::split_args::{needs_quotes, quote_into, split_args};
@@ -82,6 +83,13 @@ impl AofPlace {
     /// The name of that file.
     pub fn single_name(&self) -> &OsStr {
         OsStr::new(&self.name)
+    }
+
+    /// What the operator has chosen for the first file of `manifest`, which a new base keeps.
+    pub(super) fn chosen(&self, manifest: &Manifest) -> Option<Chosen> {
+        manifest
+            .live()
+            .find_map(|part| Chosen::of(&self.path_of(&part.name)))
     }
 
     /// Creates the folder durably, if it does not exist.

@@ -216,9 +216,10 @@ impl RewriteGuard {
             Spelling::Requests { .. } => BaseForm::Requests,
             _ => BaseForm::Rdb,
         };
+        let chosen = place.chosen(&next);
         let base = place.path_of(&next.next_base(place, form).name.clone());
         let name = temporary_base();
-        let draft = Draft::create(place.path_of(&name), &base, 0o644)?;
+        let draft = Draft::create_as(place.path_of(&name), &base, 0o644, chosen)?;
         let mark = (lineage::FILE_NOTE, lineage::file_mark(draft.file(), &base)?);
         let has_offset = mode != Mode::Off;
         let at_cut = |snapshot: &Snapshot<'_>| {

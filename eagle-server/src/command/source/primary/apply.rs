@@ -51,6 +51,8 @@ const ARGUMENT_BYTES_MAX: usize = 1 << 30;
 /// Runs the requests that come by one connection.
 pub(in crate::command) struct Applier<'t> {
     thread: &'t Rc<Thread>,
+    /// Whether the thread was asked for the memory that it keeps.
+    must_give_back: Box<dyn FnMut() -> bool>,
     link: Arc<Link>,
     session: Session,
     framing: Framing,
@@ -125,6 +127,7 @@ impl<'t> Applier<'t> {
         session.select(selected);
         Ok(Applier {
             thread,
+            must_give_back: Box::new(node.storage.surrender.watch()),
             link: wire.link().clone(),
             session,
             framing: Framing::default(),
@@ -283,6 +286,9 @@ impl<'t> Applier<'t> {
         self.carried = batch.stream.carried().take();
         drop(batch);
         self.thread.end_turn();
+        if (self.must_give_back)() {
+            self.thread.give_back();
+        }
         wire.pass(done);
         outcome
     }

@@ -56,6 +56,8 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
         shortage.note(node, &ended, phase == LinkPhase::Sync);
         // Give back this thread's cached pages: other threads cannot ask for them while it sleeps.
         thread.give_back();
+        // After a promotion, the other nodes of the shard continue from this node's backlog.
+        node.replication.replicas.expect_return();
         link.set_phase(LinkPhase::Connect);
         if is_over() {
             return;

@@ -1,0 +1,133 @@
+//! Other users of the machine cannot read the server's files, and a mode that the operator has chosen stays.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use eagledb_tests::filling::{call, for_each};
+use eagledb_tests::preset::Preset;
+use eagledb_tests::server::{Launch, Server};
+use eagledb_tests::{damage, wait_until};
+
+/// The files without data.
+const PUBLIC: [&str; 3] = ["server.log", "server.pid", "server.socket"];
+
+fn with_usual_umask(launch: Launch) -> Launch {
+    launch.under(&["sh", "-c", "umask 022 && exec \"$0\" \"$@\""])
+}
+
+fn mode(path: &Path) -> u32 {
+    path.metadata().unwrap().permissions().mode() & 0o777
+}
+
+/// The files and folders that the server has made for its data.
+fn own_paths(folder: &Path) -> Vec<PathBuf> {
+    let mut paths = Vec::new();
+    for path in fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()) {
+        if path.is_dir() {
+            paths.extend(own_paths(&path));
+        }
+        let is_public = PUBLIC.iter().any(|name| path.ends_with(name));
+        let is_output = path.extension().is_some_and(|it| it == "log");
+        paths.extend((!is_public && !is_output).then_some(path));
+    }
+    paths
+}
+
+fn open_paths(server: &Server) -> Vec<PathBuf> {
+    let mut paths = own_paths(server.dir());
+    paths.retain(|path| mode(path) & 0o007 != 0);
+    paths
+}
+
+fn replace_files(server: &Server) {
+    let client = &mut server.client();
+    call(client, "SAVE").assert_ok();
+    let is_idle = |client: &mut eagledb_tests::Client| {
+        client.info("aof_rewrite_in_progress") == "0" && client.info("aof_rewrite_scheduled") == "0"
+    };
+    wait_until("the first files", Duration::from_secs(60), || {
+        is_idle(client)
+    });
+    call(client, "BGREWRITEAOF").assert_no_error();
+    wait_until("the rewrite", Duration::from_secs(60), || is_idle(client));
+}
+
+/// Makes the next start set the pool aside.
+fn cut_power(server: &mut Server) {
+    let pool = server.pool_path().unwrap();
+    server.kill9();
+    damage::reboot(&pool);
+}
+
+#[test]
+fn no_file_with_data_is_open_to_others() {
+    for preset in Preset::ALL {
+        let launch = with_usual_umask(preset.launch()).cluster_node(5000);
+        let launch = launch
+            .option("pidfile", PUBLIC[1])
+            .option("unixsocket", PUBLIC[2]);
+        let mut server = launch.start();
+        replace_files(&server);
+        assert_eq!(mode(&server.dir().join("dump.rdb")), 0o640);
+        assert_eq!(mode(&server.dir().join(PUBLIC[1])), 0o644);
+        assert_eq!(mode(&server.dir().join(PUBLIC[2])), 0o755);
+        cut_power(&mut server);
+        server.start();
+        assert!(server.stop().success());
+        assert_eq!(open_paths(&server), [] as [PathBuf; 0], "{preset:?}");
+    }
+}
+
+#[test]
+fn a_chosen_mode_stays_when_a_file_is_replaced() {
+    for chosen in [0o600, 0o660, 0o604] {
+        let mut server = with_usual_umask(Preset::None.launch()).start();
+        for_each(&mut server.client(), 0..10, "SET # #");
+        replace_files(&server);
+        assert!(server.stop().success());
+        let has_data = |path: &PathBuf| {
+            let ending = path.extension().unwrap_or_default();
+            ["rdb", "aof", "manifest", "pool"]
+                .iter()
+                .any(|it| ending == *it)
+        };
+        let files =
+            |server: &Server| Vec::from_iter(own_paths(server.dir()).into_iter().filter(has_data));
+        for path in files(&server) {
+            fs::set_permissions(path, Permissions::from_mode(chosen)).unwrap();
+        }
+        server.start();
+        replace_files(&server);
+        cut_power(&mut server);
+        server.start();
+        assert!(server.stop().success());
+        assert!(files(&server).len() >= 5);
+        for path in files(&server) {
+            assert_eq!(mode(&path), chosen, "{}", path.display());
+        }
+    }
+}
+
+#[test]
+fn a_start_closes_the_files_of_an_earlier_release() {
+    let mut server = with_usual_umask(Preset::None.launch())
+        .cluster_node(5000)
+        .start();
+    replace_files(&server);
+    let (pool, foreign) = (server.pool_path().unwrap(), server.dir().join("notes.txt"));
+    assert!(server.stop().success());
+    fs::write(pool.with_added_extension("replaced-1"), "").unwrap();
+    fs::write(&foreign, "").unwrap();
+    for path in own_paths(server.dir())
+        .into_iter()
+        .filter(|it| mode(it) != 0o600)
+    {
+        let usual = if path.is_dir() { 0o755 } else { 0o644 };
+        fs::set_permissions(path, Permissions::from_mode(usual)).unwrap();
+    }
+    server.start();
+    assert!(server.stop().success());
+    assert_eq!(open_paths(&server), [foreign]);
+}
