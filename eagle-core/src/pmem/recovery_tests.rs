@@ -27,7 +27,7 @@ fn logs_of_format_2_are_ended() {
 
         let (heap, medium) = (pool.heap(), pool.medium());
         let new = heap
-            .alloc(&mut Claims::new(), 40, super::reserve::Draw::Nothing)
+            .alloc(&mut Claims::new(), (40, 0), super::reserve::Draw::Nothing)
             .unwrap();
         let header = heap.geometry.lane(0);
         let generation = medium.load(header, Ordering::Relaxed);
