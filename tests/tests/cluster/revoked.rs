@@ -3,6 +3,7 @@
 use crate::passwords::{PRESETS, call, edit, login, restart, wait_logins, wait_well};
 use eagledb_tests::clock::Clock;
 use eagledb_tests::preset::Preset;
+use eagledb_tests::released::Recording;
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::{Client, Launch, Seeds, Server, wait_until};
 use rand::rngs::StdRng;
@@ -587,4 +588,30 @@ fn the_steps_of_the_manual_end_a_lockout() {
         call(node, "new", "CONFIG SET requirepass new").assert_ok();
     }
     wait_well(&nodes, "new");
+}
+
+/// The facts of the recording tell what the node went through.
+#[test]
+fn the_memory_of_an_earlier_release_keeps_its_revocations() {
+    const KEPT: &str = "requirepass first\nuser stayer on >word\n";
+    for recording in Recording::all("users-") {
+        let mut node = settle(Preset::Durable.launch(), "");
+        node.start();
+        call(&node, "any", "CLUSTER ADDSLOTSRANGE 0 16383").assert_ok();
+        assert!(node.stop().success());
+        recording.unpack(node.dir(), &[]);
+        for (lines, has_shop) in [
+            ("user shop on >word\n", true),
+            ("user leaver on >word\n", false),
+        ] {
+            write(&node, &format!("{KEPT}{lines}"));
+            node.start();
+            assert!(login(&node, "default", "first").is_none());
+            assert!(call(&node, "second", "LOLWUT").error().is_some());
+            assert!(login(&node, "stayer", "word").is_some());
+            assert!(login(&node, "leaver", "word").is_none());
+            assert_eq!(login(&node, "shop", "word").is_some(), has_shop);
+            node.kill9();
+        }
+    }
 }
