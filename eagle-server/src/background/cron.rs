@@ -2,6 +2,7 @@
 //! never delays a heartbeat of the cluster bus.
 
 use crate::background::activity::Activity;
+use crate::background::audited_topology::AuditedTopology;
 use crate::background::clocks;
 use crate::background::damage;
 use crate::background::defrag::{self, Defragmenter};
@@ -60,6 +61,8 @@ async fn look_after_clients(node: Arc<Node>, workers: Arc<Pool>) {
     );
     let (mut shape, mut rounds) = (Shape::default(), Rounds::default());
     let (mut pool_file, mut turns) = (pool_file::Watch::default(), Turns::default());
+    let mut audited = AuditedTopology::default();
+    audited.follow(&node);
     loop {
         tokio::select! {
             () = node.process.shutdown.requested() => return node.set_level(Level::Changing),
@@ -75,6 +78,7 @@ async fn look_after_clients(node: Arc<Node>, workers: Arc<Pool>) {
                 look_after_memory(&node, &clients, now_ms);
                 sentinel::follow(&node);
                 shape.follow(&node);
+                audited.follow(&node);
                 let keys_max = node.config.load().clients.tracking_table_max_keys;
                 node.tell_caches(|tracking, to| tracking.limit(keys_max, to));
                 sample(&node, now_ms);

@@ -2,6 +2,7 @@
 
 mod activity;
 mod attempts;
+mod audited_topology;
 mod cache_size;
 mod clocks;
 mod compression;

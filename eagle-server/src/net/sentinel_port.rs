@@ -161,9 +161,10 @@ async fn serve(socket: TcpStream, port: &Port) -> io::Result<()> {
             .client_acceptor()
             .ok_or(io::ErrorKind::Unsupported)
     });
+    let address = socket.peer_addr()?.to_string();
     let mut stream = Stream::accept(socket, acceptor.transpose()?.as_ref()).await?;
     port.last_id.update(|id| id + 1);
-    let mut client = PortClient::new(node, port.last_id.get(), entrance);
+    let mut client = PortClient::new(node, port.last_id.get(), entrance, address);
     let (mut parser, mut input, mut out) =
         (Parser::new(), Vec::new(), Writer::new(Protocol::Resp2));
     let limits = Limits {

@@ -96,9 +96,11 @@ pub fn run(startup: Startup, title: Option<ProcTitle>) -> ExitCode {
     if let Some(title) = title {
         reconfigure::show_title(&config, title);
     }
-    let acl = load_users(&settings, &users);
+    let acl = start_audit_log(&settings).and_then(|()| load_users(&settings, &users));
     users.zeroize();
-    match acl.and_then(|acl| serve(config, file, acl, signals)) {
+    let served = acl.and_then(|acl| serve(config, file, acl, signals));
+    crate::audit::finish();
+    match served {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // If the log is a file, the user may not look there, so also print the error.
@@ -108,6 +110,14 @@ pub fn run(startup: Startup, title: Option<ProcTitle>) -> ExitCode {
             tracing::error!("{error}");
             ExitCode::FAILURE
         }
+    }
+}
+
+fn start_audit_log(settings: &Config) -> Result<(), String> {
+    match settings.security.audit_logfile.as_str() {
+        "" => Ok(()),
+        path => crate::audit::start(path)
+            .map_err(|error| format!("Can't open the audit log '{path}': {error}")),
     }
 }
 
@@ -317,6 +327,7 @@ fn run_node(
         cluster.listen(Box::new(ClientsOf::new(Arc::downgrade(&node), served)));
     }
     follow_config(&node);
+    (node.clients.monitors).switch(crate::session::Observer::Audit, crate::audit::is_on());
     archiving::configure(&node);
     lossless::guard_fsync_claim(&node);
     append_log::watch(&node);

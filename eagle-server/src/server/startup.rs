@@ -7,6 +7,7 @@ use eagle_admin as admin;
 use eagle_base::config::command_line::{
     Invocation, Sources, help_text, test_memory_usage, version_text,
 };
+use eagle_base::config::discreet;
 use eagle_base::config::file::{self, ConfigError, Startup, Surroundings};
 use eagle_base::log;
 use eagle_base::process::proc_title::ProcTitle;
@@ -115,7 +116,20 @@ fn run(program: &str, sources: &Sources) -> ExitCode {
         .set_proc_title
         .then(|| proc_title(program, startup.file.as_deref()))
         .flatten();
+    if !process.set_proc_title {
+        hide_secret_options();
+    }
     server::run(startup, title)
+}
+
+/// Ends the command line that `ps` shows before its first secret.
+fn hide_secret_options() {
+    let words = Vec::from_iter(std::env::args_os().map(|word| word.to_string_lossy().into_owned()));
+    if let Some(shown) = discreet::before_secret(&words.join(" "))
+        && let Ok(mut area) = TitleArea::claim()
+    {
+        area.show(&shown);
+    }
 }
 
 /// The process title, if it can be changed.
@@ -137,16 +151,17 @@ fn load(sources: &Sources) -> Result<Startup, ConfigError> {
     file::load(sources, &mut around)
 }
 
-/// Checks a `user` line. As in Redis, the rule's index in an error counts from the first word of the line.
-fn check_user(words: &[Vec<u8>]) -> Result<(), (usize, String)> {
+/// Checks a `user` line. An error names the wrong rule by its number, since the rule may be a password.
+fn check_user(words: &[Vec<u8>]) -> Result<(), String> {
     let catalogue = command::acl_catalogue();
-    let user = Declaration::read(words).map_err(|(index, error)| (index, error.to_string()))?;
+    let numbered = |(index, error): (usize, RuleError)| format!("{error} (rule {})", index + 1);
+    let user = Declaration::read(words).map_err(numbered)?;
     Acl::check_declaration(catalogue, &user).map_err(|(index, error)| match error {
         RuleError::Syntax => {
             let cause = syntax_error_cause(catalogue, &user.rules[index]);
-            (index, format!("{error} (rule {}: {cause})", index + 1))
+            format!("{error} (rule {}: {cause})", index + 1)
         }
-        _ => (index, error.to_string()),
+        _ => numbered((index, error)),
     })
 }
 

@@ -60,6 +60,7 @@ pub(crate) use turns::Turns;
 pub use watch::{WatchTable, Watched};
 pub use watch_elsewhere::WatchedElsewhere;
 
+use crate::audit::{self, Kind};
 use crate::memory::pressure::Demand;
 use bytes::Bytes;
 use eagle_acl::Identity;
@@ -301,6 +302,23 @@ impl Session {
     pub fn select(&mut self, db: u8) {
         self.db = db;
         self.info.set_db(db);
+    }
+
+    /// Adds an event of this client to the audit log.
+    pub(crate) fn audit(&self, kind: Kind, action: &str, outcome: &str) {
+        let user = if kind == Kind::Refused {
+            b""
+        } else {
+            self.user.name()
+        };
+        audit::record(&audit::Entry {
+            kind,
+            user,
+            address: &self.info.addr,
+            action,
+            outcome,
+            target: b"",
+        });
     }
 
     /// Logs the client in as `user`.

@@ -15,6 +15,8 @@ pub(crate) enum Observer {
     Replacements = 4,
     /// Eviction of the keys that were modified least recently.
     Modifications = 8,
+    /// The audit log.
+    Audit = 16,
 }
 
 /// The clients in MONITOR, and the other observers. While none is on, running a command costs one look at a byte.
@@ -36,6 +38,12 @@ impl Monitors {
     #[inline]
     pub(crate) fn is_observed(&self) -> bool {
         self.observers.load(Ordering::Relaxed) != 0
+    }
+
+    /// Whether an observer may look at the reply of a read.
+    #[inline]
+    pub(crate) fn are_reads_observed(&self) -> bool {
+        self.observers.load(Ordering::Relaxed) & !(Observer::Audit as u8) != 0
     }
 
     #[inline]

@@ -35,9 +35,9 @@ pub const CRATES: [Layers; 3] = [
             &["node"],
             &["indexing", "pubsub", "repl", "tracking"],
             &["session"],
-            &["memory"],
+            &["audit", "memory"],
         ],
-        leaves: &["memory"],
+        leaves: &["audit", "memory"],
     },
     Layers {
         crate_dir: "eagle-server/crates/base",

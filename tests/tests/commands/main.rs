@@ -2,6 +2,7 @@
 #![deny(unused_must_use)]
 
 mod arrays;
+mod audit_log;
 mod before_login;
 mod blocking;
 mod changed_rights;
@@ -21,6 +22,7 @@ mod fairness;
 mod field_expiry;
 mod generated_scripts;
 mod growth;
+mod hidden_secrets;
 mod hot_keys;
 mod hot_slot;
 mod image;

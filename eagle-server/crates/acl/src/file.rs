@@ -4,6 +4,7 @@ use super::roles::{MissingRole, Roles, check_name};
 use super::rule_error::{RuleError, syntax_error_cause};
 use super::selector::has_spaces;
 use super::user::{Setting, User};
+use eagle_base::config::discreet;
 use eagle_base::config::special::os_error_text;
 use eagle_base::whole_file::{Draft, sync_folder};
 use eagle_core::text::misleading::Misleading;
@@ -157,7 +158,7 @@ fn read_role(words: &[&[u8]], setting: Setting<'_>, roles: &mut Roles) -> Result
         .split_first()
         .ok_or("A role line requires a role name")?;
     check_name(name)?;
-    let shown = name.escape_ascii();
+    let shown = discreet::user_name(name).escape_ascii();
     let mut role = User::new(setting);
     let rules =
         merge_selectors(rules).map_err(|_| "Unmatched parenthesis in selector definition")?;
@@ -195,13 +196,13 @@ fn read_line(
     debug_assert_eq!(*keyword, b"user");
     if has_spaces(name) {
         faults.extend(format!("'{path}:{number}: username '").bytes());
-        faults.extend_from_slice(name);
+        faults.extend_from_slice(discreet::user_name(name));
         faults.extend_from_slice(b"' contains invalid characters. ");
         return;
     }
     let Entry::Vacant(place) = users.entry(Box::from(*name)) else {
         faults.extend_from_slice(b"WARNING: Duplicate user '");
-        faults.extend_from_slice(name);
+        faults.extend_from_slice(discreet::user_name(name));
         faults.extend(format!("' found on line {number}. ").bytes());
         return;
     };
@@ -218,7 +219,11 @@ fn read_line(
         let rule = trim(rule, b"\t\r\n");
         match user.apply(setting, rule) {
             Ok(()) => {}
-            // A command name that does not exist is not a secret, so it may be shown.
+            Err(error @ RuleError::UnknownCommand) if !looks_like_command(rule) => {
+                faults.extend(
+                    format!("{path}:{number}: Error in rule {position}: {error}. ").bytes(),
+                );
+            }
             Err(error @ RuleError::UnknownCommand) => {
                 faults.extend(format!("{path}:{number}: Error in applying operation '").bytes());
                 faults.extend_from_slice(rule);
@@ -235,6 +240,12 @@ fn read_line(
             Err(_) => {}
         }
     }
+}
+
+/// Whether a rule is only a mistyped command, and no password that lacks its `>` or has a space.
+pub(super) fn looks_like_command(rule: &[u8]) -> bool {
+    rule.iter()
+        .all(|byte| byte.is_ascii_lowercase() || b"+-@|._".contains(byte))
 }
 
 /// The likely cause of an error in a rule of the user `name`, if the text of the error does not name it.

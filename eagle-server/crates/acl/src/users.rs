@@ -1,13 +1,14 @@
 //! All ACL users of the server.
 
 use super::catalogue::Catalogue;
-use super::file::{Contents, Declaration, merge_selectors, read_file};
+use super::file::{Contents, Declaration, looks_like_command, merge_selectors, read_file};
 use super::identity::Identity;
 use super::log::Log;
 use super::roles::{Roles, newly_missing, resolve};
 use super::rule_error::RuleError;
 use super::selector::has_spaces;
 use super::user::{Setting, User};
+use eagle_base::config::discreet;
 use eagle_base::config::texts::ROLE;
 use eagle_base::config::{Dialect, Differences};
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
@@ -231,18 +232,14 @@ impl Acl {
                 let reset = user.apply(setting, b"reset");
                 debug_assert!(reset.is_ok(), "this rule exists");
             }
-            for rule in rules {
+            let shown = String::from_utf8_lossy(discreet::user_name(name));
+            for (position, rule) in (1..).zip(rules) {
                 user.apply(setting, rule).map_err(|error| {
-                    let error = error.to_string();
-                    let parts: [&[u8]; 6] = [
-                        b"Error loading ACL rule '",
-                        rule,
-                        b"' for the user named '",
-                        name,
-                        b"': ",
-                        error.as_bytes(),
-                    ];
-                    parts.concat()
+                    let rule = match looks_like_command(rule) {
+                        true => String::from_utf8_lossy(rule),
+                        false => discreet::HIDDEN.into(),
+                    };
+                    format!("Error loading ACL rule '{rule}' for the user named '{shown}': {error} (rule {position})")
                 })?;
             }
             resolve(&mut user, &self.roles.read());
@@ -250,7 +247,7 @@ impl Acl {
                 tracing::info!(
                     "The user '{}' is disabled (there is no 'on' modifier in the user description). Make sure this is \
                      not a configuration error.",
-                    eagle_base::log::user_data(String::from_utf8_lossy(name))
+                    eagle_base::log::user_data(shown)
                 );
             }
             put(&mut users, name, user, |_, _, _| ());

@@ -272,7 +272,7 @@ pub fn hide_passwords(args: &[OsString]) {
     let words: Vec<_> = args.iter().map(|word| word.to_string_lossy()).collect();
     // A password may also be among the server options after `--`, or in the command after `--restart`.
     let may_lead_to_one = |word: &str| {
-        let names = ["-a", "--pass", "--to-pass", "--restart"];
+        let names = ["-a", "--pass", "--to-pass", "--sentinel-pass", "--restart"];
         word == "--" || names.iter().any(|name| word.starts_with(name))
     };
     if let Some(first) = words.iter().position(|word| may_lead_to_one(word))

@@ -25,6 +25,16 @@ static TIME_FORMAT: AtomicU8 = AtomicU8::new(0);
 /// See [`user_data`].
 static HIDES_USER_DATA: AtomicBool = AtomicBool::new(false);
 
+/// The target of the events that belong in the audit log, and not in this one.
+pub const AUDIT: &str = "audit";
+static AUDIT_SINK: OnceLock<fn(&Event<'_>)> = OnceLock::new();
+
+/// From now on, hands the events with the target [`AUDIT`] to `sink`, whatever the level of the log is.
+pub fn send_audit_to(sink: fn(&Event<'_>)) {
+    AUDIT_SINK.get_or_init(|| sink);
+    tracing::callsite::rebuild_interest_cache();
+}
+
 /// Sets the form of further lines (0 Redis's, 1 logfmt, 2 JSON) and of their time (0 Redis's, 1 ISO 8601, 2 Unix
 /// milliseconds).
 pub fn set_formats(line: u8, time: u8) {
@@ -184,6 +194,9 @@ fn rank(level: &Level) -> u8 {
 
 impl<S: Subscriber> Layer<S> for Log {
     fn enabled(&self, metadata: &Metadata<'_>, _: Context<'_, S>) -> bool {
+        if metadata.target() == AUDIT {
+            return AUDIT_SINK.get().is_some();
+        }
         // Of other libraries, log only warnings and errors.
         let own = metadata.target().starts_with("eagle");
         rank(metadata.level()) >= LEVEL.load(Ordering::Relaxed)
@@ -191,6 +204,12 @@ impl<S: Subscriber> Layer<S> for Log {
     }
 
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        if let Some(sink) = AUDIT_SINK
+            .get()
+            .filter(|_| event.metadata().target() == AUDIT)
+        {
+            return sink(event);
+        }
         let rank = rank(event.metadata().level());
         let mut message = String::with_capacity(128);
         event.record(&mut Message(&mut message));

@@ -90,6 +90,7 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
         Reason::ForwardingDenied => {
             "Create a user with `~* &* +@all` for the nodes, and name it in masteruser and masterauth."
         }
+        Reason::AuditLost => "Make room on the disk of audit-logfile, or repair its path.",
         Reason::PasswordConflict => {
             "Set the wanted password with CONFIG SET requirepass. Then send CONFIG REWRITE and ACL SAVE."
         }

@@ -95,6 +95,7 @@ reasons! {
     FailoverHarmful "failover_harmful" "a failover would do harm",
     ForwardingDenied "forwarding_denied" "commands of namespaces cannot be forwarded",
     NodesDiffer "nodes_differ" "nodes have different passwords, settings or versions",
+    AuditLost "audit_lost" "the audit log loses entries",
     PasswordConflict "password_conflict" "the files give two different passwords",
     NodeRefused "node_refused" "a node without the bus secret was refused",
     ForeignNodes "foreign_nodes" "nodes of Redis or Valkey are admitted",

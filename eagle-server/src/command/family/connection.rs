@@ -2,6 +2,7 @@
 
 use super::client::check_name;
 use super::info::data::with_primary;
+use crate::audit::Kind;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
@@ -203,6 +204,7 @@ fn authenticate(
         return Err(WRONG_PASSWORD);
     };
     cx.session.log_in(user.clone());
+    cx.session.audit(Kind::Login, "auth", "ok");
     cx.session.enter_namespace(&cx.config);
     // Whoever has deleted or replaced the user may have looked for its clients before this was one: it ends as they do.
     cx.session.closing |= user.is_gone();

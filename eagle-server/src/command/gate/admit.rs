@@ -109,7 +109,7 @@ fn pass_gates(
     }
     if !session.authenticated {
         cold_path();
-        checks::open_to_all(batch, request)?;
+        checks::open_to_all(batch, session, request)?;
     }
     if session.in_multi() {
         cold_path();

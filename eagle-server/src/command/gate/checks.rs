@@ -3,6 +3,7 @@
 
 use super::admit::Stop;
 use super::headroom::may_allocate;
+use crate::audit::Kind;
 use crate::command::request::Request;
 use crate::command::request::blocking;
 use crate::command::request::errors::{self, CommandError};
@@ -47,6 +48,14 @@ pub(super) fn permitted_by_configuration(
         Permission::Nobody => false,
         Permission::Local => session.info.is_local(),
     };
+    if !allowed {
+        let kind = if session.authenticated {
+            Kind::Denied
+        } else {
+            Kind::Refused
+        };
+        session.audit(kind, &request.entry.full_name, directive);
+    }
     if allowed {
         return Ok(());
     }
@@ -58,10 +67,14 @@ pub(super) fn permitted_by_configuration(
 
 /// For a client that has not logged in.
 #[cold]
-pub(super) fn open_to_all(batch: &Batch<'_>, request: &Request<'_>) -> Checked {
+pub(super) fn open_to_all(batch: &Batch<'_>, session: &Session, request: &Request<'_>) -> Checked {
     let open =
         request.has(Flags::NO_AUTH) || batch.thread.node.clients.acl.default_user().is_open();
-    if open { Ok(()) } else { Err(errors::NO_AUTH) }
+    if open {
+        return Ok(());
+    }
+    session.audit(Kind::Refused, &request.entry.full_name, "no_login");
+    Err(errors::NO_AUTH)
 }
 
 #[inline(never)]

@@ -1,6 +1,7 @@
 //! Telling others of a change, and the end of the command that made it.
 
 pub(in crate::command) mod account;
+mod audited;
 pub(in crate::command) mod caches;
 pub(in crate::command) mod clock;
 pub(in crate::command) mod deliver;

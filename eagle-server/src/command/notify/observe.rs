@@ -36,6 +36,9 @@ impl Context<'_> {
         if monitors.any() && shown(request.entry) == Shown::After {
             self.show(request.argv);
         }
+        if monitors.is_on(Observer::Audit) {
+            self.audit(request, reply_at);
+        }
         if monitors.is_on(Observer::Modifications)
             && request.entry.has(Flags::WRITE)
             && self.view.dirty() != dirty

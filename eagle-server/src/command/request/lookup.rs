@@ -64,7 +64,7 @@ impl<'a> Context<'a> {
             && self.session.reply == ReplyMode::On
             && self.out.bytes_max() == usize::MAX
             && !self.node.stats.tap.is_open()
-            && !self.node.clients.monitors.is_observed()
+            && !self.node.clients.monitors.are_reads_observed()
     }
 
     /// Replies a string value, or null.

@@ -13,6 +13,7 @@ use super::keys;
 use super::spec::{Flags, KeyFlags};
 use super::table::{self, Entry};
 use super::types;
+use crate::audit::{self, Kind};
 use crate::node::Node;
 use crate::session::{ClientInfo, Session};
 use eagle_acl::{
@@ -423,6 +424,7 @@ pub fn note_denial(
         Denial::Key(position) => (Reason::Key, argv[position]),
         Denial::Channel(position) => (Reason::Channel, argv[position]),
     };
+    session.audit(Kind::Denied, &entry.full_name, reason.name());
     note(
         node,
         &session.info,
@@ -441,6 +443,7 @@ pub(in crate::command) fn note_failed_login(
     command: &[u8],
     now_ms: u64,
 ) {
+    audit_failed_login(node, &session.info, username, "auth");
     let context = denial_context(session);
     note(
         node,
@@ -454,6 +457,7 @@ pub(in crate::command) fn note_failed_login(
 
 /// Adds to the ACL LOG that a client's certificate names a user who does not exist or is disabled.
 pub fn note_unknown_certificate(node: &Node, client: &ClientInfo, username: &[u8], now_ms: u64) {
+    audit_failed_login(node, client, username, "certificate");
     let denied = (Reason::Certificate, &b""[..]);
     note(
         node,
@@ -463,6 +467,23 @@ pub fn note_unknown_certificate(node: &Node, client: &ClientInfo, username: &[u8
         DenialContext::TopLevel,
         now_ms,
     );
+}
+
+/// A name that no user has is left out: it may be a password in the wrong place.
+fn audit_failed_login(node: &Node, client: &ClientInfo, username: &[u8], action: &str) {
+    let (user, outcome) = match node.clients.acl.find(username) {
+        Some(found) if found.user().is_enabled() => (username, "wrong_password"),
+        Some(_) => (username, "disabled_user"),
+        None => (&b""[..], "unknown_user"),
+    };
+    audit::record(&audit::Entry {
+        kind: Kind::Refused,
+        user,
+        address: &client.addr,
+        action,
+        outcome,
+        target: b"",
+    });
 }
 
 /// Where a client's own commands are denied: in a transaction or outside.

@@ -1,5 +1,6 @@
 //! Sets up a new connection: the checks that may reject it, and its registration as a client.
 
+use crate::audit::{self, Entry, Kind};
 use crate::net::accept::admitted::Admitted;
 use crate::net::connection::encrypted::EncryptedStream;
 use crate::net::connection::idle::{Detached, Idle};
@@ -14,7 +15,7 @@ use crate::session::{ClientInfo, Session};
 use eagle_base::clock::steady_ms;
 use socket2::Socket;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::rc::Rc;
@@ -60,7 +61,7 @@ fn serve_tcp(reactor: Rc<Reactor>, stream: std::net::TcpStream) {
     let Ok((info, peer)) = set_up(&thread.node, &stream) else {
         return;
     };
-    if is_protected(&thread.node, peer.ip()) {
+    if is_protected(&thread.node, peer, "connect") {
         thread.stats.connections_rejected.add(1);
         return refuse(stream.into(), PROTECTED);
     }
@@ -120,7 +121,7 @@ async fn serve_tls(reactor: &Reactor, stream: std::net::TcpStream) {
     let Some(records) = Box::pin(connection.shake_hands(&mut socket, reactor)).await else {
         return;
     };
-    if is_protected(node, peer.ip()) {
+    if is_protected(node, peer, "connect") {
         drop(connection);
         thread.stats.connections_rejected.add(1);
         let mut stream = EncryptedStream::new(socket, records);
@@ -147,24 +148,38 @@ fn set_up(node: &Node, stream: &std::net::TcpStream) -> io::Result<(ClientInfo, 
     Ok((info, peer))
 }
 
-/// Protected mode: without a password only this machine may connect.
-fn is_protected(node: &Node, peer: IpAddr) -> bool {
+/// Protected mode: without a password only this machine may connect, or only private addresses. The audit log gets a refusal as `action`.
+fn is_protected(node: &Node, peer: SocketAddr, action: &str) -> bool {
     let config = node.config.load();
-    config.network.protected_mode
-        && node.clients.acl.default_user().user().is_nopass()
-        && !peer.to_canonical().is_loopback()
+    let is_refused = !config.network.protected_mode.admits(peer.ip())
+        && node.clients.acl.default_user().user().is_nopass();
+    if is_refused {
+        audit::record(&Entry {
+            kind: Kind::Refused,
+            user: b"",
+            address: &peer.to_string(),
+            action,
+            outcome: "protected_mode",
+            target: b"",
+        });
+    }
+    is_refused
 }
 
 /// Makes protected mode cover the cluster bus too.
 pub(crate) fn protect_bus(node: &Arc<Node>) {
     if let Some(cluster) = &node.cluster {
         let node = Arc::downgrade(node);
-        cluster.protect_bus(move |peer| node.upgrade().is_none_or(|it| is_protected(&it, peer)));
+        cluster.protect_bus(move |peer| {
+            node.upgrade()
+                .is_none_or(|it| is_protected(&it, SocketAddr::new(peer, 0), "connect_bus"))
+        });
     }
 }
 
 const PROTECTED: &str = "-DENIED EagleDB is running in protected mode because protected mode is enabled and no \
-     password is set for the default user. In this mode connections are only accepted from the loopback interface. \
+     password is set for the default user. In this mode connections are only accepted from the loopback interface, \
+     or with 'protected-mode private' from private addresses. \
      To accept connections from other hosts set a password (requirepass), or turn protected mode off with \
      'CONFIG SET protected-mode no' from this machine and with 'protected-mode no' in the configuration file.\r\n";
 

@@ -1,5 +1,6 @@
 //! A new client of the TLS port, from its first byte to its login.
 
+use crate::audit::Kind;
 use crate::command;
 use crate::net::connection::state::Connection;
 use crate::net::workers::reactor::Reactor;
@@ -45,6 +46,7 @@ impl Connection {
             .filter_map(|name| node.clients.acl.find(name.as_bytes()));
         if let Some(user) = users.find(|user| user.user().is_enabled()) {
             self.session.log_in(user.clone());
+            self.session.audit(Kind::Login, "certificate", "ok");
             // As in AUTH: a concurrent deletion of the user may have looked for its clients before this login.
             self.session.closing |= user.is_gone();
         } else if let Some(name) = names.first() {

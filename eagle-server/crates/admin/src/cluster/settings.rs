@@ -179,7 +179,6 @@ fn load(folder: &Path, lines: &[u8]) -> Result<Startup, String> {
         check_user: &|_| Ok(()),
     };
     file::load(&sources, &mut around).map_err(|error| match error {
-        // Only the name: the rest of the line may be a password.
         file::ConfigError::Line { line, reason, .. } => {
             let line = String::from_utf8_lossy(&line);
             let name = line.split_whitespace().next().unwrap_or_default();

@@ -21,6 +21,7 @@ use eagle_core::text::split_args::split_args;
 use super::Config;
 use super::command_line::Sources;
 use super::directive::{Directive, Flags, find};
+use super::discreet;
 use super::elsewhere::{self, Later};
 use super::kind::Reject;
 use super::special::os_error_text;
@@ -52,8 +53,8 @@ pub struct Surroundings<'a> {
     pub check_user: &'a UserCheck<'a>,
 }
 
-/// Checks the arguments of `user`. An error has the index of the word to quote, and the reason.
-pub type UserCheck<'a> = dyn Fn(&[Vec<u8>]) -> Result<(), (usize, String)> + 'a;
+/// Checks the arguments of `user`. An error quotes no rule, which may be a password.
+pub type UserCheck<'a> = dyn Fn(&[Vec<u8>]) -> Result<(), String> + 'a;
 
 /// The configuration a server starts with.
 #[derive(Debug)]
@@ -82,6 +83,7 @@ pub enum ConfigError {
     Line {
         /// Lines count from 1. An option of the command line has the number 0.
         number: usize,
+        /// The line without its secrets.
         line: Vec<u8>,
         reason: Reject,
     },
@@ -94,10 +96,12 @@ impl fmt::Display for ConfigError {
         const HEAD: &str = "\n*** FATAL CONFIG FILE ERROR (Redis 7.0.15) ***\n";
         match self {
             ConfigError::Unreadable { path, error } => {
-                let (name, text) = (path.display(), os_error_text(error));
+                // Wrong quotes may have made the options a part of the name.
+                let (name, text) = (path.display().to_string(), os_error_text(error));
+                let name = discreet::before_secret(&name).unwrap_or(name);
                 write!(f, "Fatal error, can't open config file '{name}': {text}")?;
                 // An option behind a typographic dash is taken for the name of a file.
-                let last = path.file_name().unwrap_or_default();
+                let last = Path::new(&name).file_name().unwrap_or_default();
                 match misleading_in(last.as_encoded_bytes()) {
                     Some(cause) => write!(f, " ({cause})"),
                     None => Ok(()),
@@ -164,7 +168,7 @@ pub fn load(sources: &Sources, around: &mut Surroundings<'_>) -> Result<Startup,
         accumulated: Vec::new(),
         named: Vec::new(),
         user_names: HashSet::new(),
-        depth: 0,
+        included: Vec::new(),
         around,
     };
     loader.read_text(&sources.defaults, 1..)?;
@@ -200,7 +204,8 @@ struct Loader<'a, 'b> {
     /// The directives for which there was a line.
     named: Vec<&'static str>,
     user_names: HashSet<Vec<u8>>,
-    depth: usize,
+    /// The files that are being included, the innermost last.
+    included: Vec<String>,
     around: &'a Surroundings<'b>,
 }
 
@@ -216,14 +221,7 @@ impl Loader<'_, '_> {
                 continue;
             }
             self.read_line(line).map_err(|error| match error {
-                LineError::Rejected(reason) => ConfigError::Line {
-                    number,
-                    line: line.to_vec(),
-                    reason: match likely_cause(written) {
-                        Some(cause) => format!("{reason} ({cause})").into(),
-                        None => reason,
-                    },
-                },
+                LineError::Rejected(reason) => self.wrong_line(number, written, reason),
                 LineError::Included(error) => error,
             })?;
             if let Some(found) = Misleading::first_in(written) {
@@ -240,6 +238,23 @@ impl Loader<'_, '_> {
             }
         }
         Ok(())
+    }
+
+    fn wrong_line(&self, number: usize, written: &[u8], mut reason: Reject) -> ConfigError {
+        let line = discreet::line(trimmed(written), number == ON_COMMAND_LINE);
+        let is_whole = line == trimmed(written);
+        if let Some(cause) = likely_cause(written, &line) {
+            reason = format!("{reason} ({cause})").into();
+        }
+        // Nobody can search the files for a line that is not shown.
+        if let Some(file) = self.included.last().filter(|_| !is_whole) {
+            reason = format!("{reason} (in the included file '{file}')").into();
+        }
+        ConfigError::Line {
+            number,
+            line,
+            reason,
+        }
     }
 
     /// Notes the latest value of a directive that has no effect.
@@ -333,7 +348,7 @@ impl Loader<'_, '_> {
     }
 
     fn include(&mut self, pattern: &[u8]) -> Result<(), LineError> {
-        if self.depth == INCLUDE_DEPTH_MAX {
+        if self.included.len() == INCLUDE_DEPTH_MAX {
             return Err(Reject::from("files include each other too deeply").into());
         }
         let pattern = std::str::from_utf8(pattern)
@@ -345,9 +360,9 @@ impl Loader<'_, '_> {
             &dir.join(pattern),
             &mut self.startup.texts.others,
         )?;
-        self.depth += 1;
+        self.included.push(pattern.to_owned());
         let outcome = self.read_text(&text, 1..);
-        self.depth -= 1;
+        self.included.pop();
         Ok(outcome?)
     }
 
@@ -385,13 +400,12 @@ impl Loader<'_, '_> {
             let duplicate = format!(
                 "Duplicate {kind} found. A {kind} can only be defined once in config files"
             );
-            Err((1, duplicate))
+            Err(duplicate)
         } else {
             (self.around.check_user)(words)
         };
-        checked.map_err(|(position, reason)| {
-            let of_user = || position.checked_sub(1).map(|index| &words[index][..]);
-            let word = String::from_utf8_lossy(role.or_else(of_user).unwrap_or(b"user"));
+        checked.map_err(|reason| {
+            let word = String::from_utf8_lossy(discreet::user_name(role.unwrap_or(&words[0])));
             Reject::from(format!("Error in {kind} declaration '{word}': {reason}"))
         })?;
         self.startup.users.push(words.to_vec());
@@ -435,8 +449,8 @@ fn check_whole(config: &Config) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// The likely cause of an error in a line that looks correct.
-fn likely_cause(line: &[u8]) -> Option<String> {
+/// The likely cause of an error in a line that looks correct. It quotes only words that are `shown` anyway.
+fn likely_cause(line: &[u8], shown: &[u8]) -> Option<String> {
     if let Some(found) = Misleading::first_in(line) {
         return Some(found.to_string());
     }
@@ -449,7 +463,8 @@ fn likely_cause(line: &[u8]) -> Option<String> {
     }
     words.iter().skip(1).find_map(|word| match word.first() {
         Some(b'#') => Some("a comment needs a line of its own".to_owned()),
-        _ => misleading_in(word),
+        _ if line.trim_ascii() == shown => misleading_in(word),
+        _ => Misleading::first_in(word).map(|found| format!("in an argument, {found}")),
     })
 }
 

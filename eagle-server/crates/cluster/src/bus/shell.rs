@@ -156,8 +156,8 @@ impl Cluster {
 /// Takes a connection without TLS, unless protected mode refuses it.
 fn take_in_plain(cluster: &Arc<Cluster>, socket: TcpStream, peer: IpAddr) {
     let links = cluster.links();
-    let is_refused = (links.protection.get()).is_some_and(|is_refused| is_refused(peer));
-    match is_refused && !links.admission.is_closed() {
+    let protection = links.protection.get();
+    match !links.admission.is_closed() && protection.is_some_and(|is_refused| is_refused(peer)) {
         true => links.complaints.warn(format!(
             "Protected mode refuses the cluster bus link from {peer}. To admit other machines, set a password on all nodes"
         )),
@@ -315,6 +315,10 @@ async fn run_and_report(
             // A failure of TLS or of the secret does not go away by itself, so it deserves a warning.
             io::ErrorKind::InvalidData => {
                 guard.note_stranger(name, is_meeting);
+                if let Some(address) = name.strip_prefix("from ") {
+                    let (event, action, outcome) = ("refused", "connect_bus", "not_admitted");
+                    tracing::info!(target: eagle_base::log::AUDIT, event, address, action, outcome);
+                }
                 cluster.links().complaints.warn(text);
             }
             _ => tracing::trace!("{text}"),

@@ -2,6 +2,7 @@
 //! and whether its replies wait for replicas.
 
 use super::own;
+use crate::audit::Kind;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError};
@@ -155,6 +156,7 @@ fn namespace(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         }
     };
     cx.session.log_in(user);
+    cx.session.audit(Kind::Login, "forward", "ok");
     cx.session.lives_in = namespace;
     cx.session.is_at_home = false;
     cx.reply_ok()

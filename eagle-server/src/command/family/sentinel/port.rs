@@ -5,6 +5,7 @@
 
 use super::answers::{self, Asker};
 use super::{HELP, SENTINEL};
+use crate::audit::{self, Kind};
 use crate::command::family::client::check_name;
 use crate::command::family::connection::{self, NO_PASSWORD, WRONG_PASSWORD, read_protocol};
 use crate::command::request::args::Args;
@@ -28,6 +29,7 @@ const SUBSCRIPTIONS_MAX: usize = 128;
 pub(crate) struct PortClient {
     id: u64,
     entrance: Entrance,
+    address: String,
     name: String,
     /// True if the client may send commands: it has authenticated, or the port had no password when it connected.
     may_ask: bool,
@@ -53,10 +55,11 @@ pub(crate) enum After {
 type Done = Result<(), CommandError>;
 
 impl PortClient {
-    pub fn new(node: &Node, id: u64, entrance: Entrance) -> PortClient {
+    pub fn new(node: &Node, id: u64, entrance: Entrance, address: String) -> PortClient {
         PortClient {
             id,
             entrance,
+            address,
             name: String::new(),
             may_ask: password(node).is_empty(),
             has_given_password: false,
@@ -187,7 +190,20 @@ impl PortClient {
     fn log_in(&mut self, node: &Node, user: &[u8], given: &[u8]) -> Done {
         let password = password(node);
         let is_right = PasswordHash::of(given).is(&PasswordHash::of(password.as_bytes()));
-        if user != b"default" || !is_right && !password.is_empty() {
+        let (kind, user, outcome) = match user {
+            b"default" if is_right || password.is_empty() => (Kind::Login, user, "ok"),
+            b"default" => (Kind::Refused, user, "wrong_password"),
+            _ => (Kind::Refused, &b""[..], "unknown_user"),
+        };
+        audit::record(&audit::Entry {
+            kind,
+            user,
+            address: &self.address,
+            action: "sentinel_auth",
+            outcome,
+            target: b"",
+        });
+        if kind == Kind::Refused {
             return Err(WRONG_PASSWORD);
         }
         (self.may_ask, self.has_given_password) = (true, !password.is_empty());

@@ -76,6 +76,7 @@ const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
     failover::harmful,
     restricted_login,
     differences,
+    audit_lost,
     password_conflict,
     refused_node,
     foreign_nodes,
@@ -245,6 +246,10 @@ fn clients(case: &Case<'_>) -> Option<Finding> {
         let detail = format!("{count} are connected{port}, and maxclients is {max}.");
         Finding::warning(Reason::MaxclientsNear, detail)
     })
+}
+
+fn audit_lost(_: &Case<'_>) -> Option<Finding> {
+    Some(Finding::warning(Reason::AuditLost, crate::audit::loss()?))
 }
 
 fn password_conflict(_: &Case<'_>) -> Option<Finding> {

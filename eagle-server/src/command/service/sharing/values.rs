@@ -2,6 +2,7 @@
 
 use super::differences::{self, CHANGED_HERE};
 use super::edits;
+use crate::audit;
 use crate::command::request::context::Context;
 use crate::command::request::errors::{CommandError, one_line};
 use crate::node::Node;
@@ -160,6 +161,7 @@ fn apply_new(node: &Node, state: &mut State, mut end: &mut dyn FnMut(&Arc<Client
             continue;
         }
         let is_due = is_new && !state.edits.overrides(&key, entry.version);
+        let before = (is_due && audit::is_on()).then(|| in_force(node, &key));
         let outcome = match (key.0, entry.value.as_deref()) {
             (Kind::User, _) if is_due => {
                 let is_command = state.has_agreed;
@@ -174,6 +176,9 @@ fn apply_new(node: &Node, state: &mut State, mut end: &mut dyn FnMut(&Arc<Client
             }
             _ => Ok(()),
         };
+        if before.is_some_and(|before| before != in_force(node, &key)) {
+            audit_change(node, &key, entry.version.origin);
+        }
         let outcome = outcome.and_then(|()| match differences::own_value(node, state, &key) {
             Some(own) if !is_due || key == DEFAULT_USER || key.1 == "masterauth" => {
                 Err(differences::describe(&own))
@@ -182,6 +187,34 @@ fn apply_new(node: &Node, state: &mut State, mut end: &mut dyn FnMut(&Arc<Client
         });
         note_outcome(state, &key, outcome);
     }
+}
+
+/// The rules of a user, or the value of a setting, at this node.
+fn in_force(node: &Node, (kind, name): &Key) -> Option<Vec<u8>> {
+    match kind {
+        Kind::User => node.clients.acl.rules_of(name).map(|rules| rules.to_vec()),
+        _ => directive::find(name).map(|found| node.config.load().show(found)),
+    }
+}
+
+/// The audit log of the node `origin` has the user who made the change.
+fn audit_change(node: &Node, (kind, name): &Key, origin: NodeId) {
+    let address = node.cluster.as_ref().and_then(|cluster| {
+        let topology = cluster.topology();
+        let (_, found) = topology.nodes().find(|(_, it)| it.id == origin)?;
+        Some(format!("{}:{}", found.ip.as_str(), found.port))
+    });
+    audit::record(&audit::Entry {
+        kind: match kind {
+            Kind::User => audit::Kind::Users,
+            _ => audit::Kind::Settings,
+        },
+        user: b"",
+        address: &address.unwrap_or_else(|| origin.to_string()),
+        action: "shared",
+        outcome: "ok",
+        target: name,
+    });
 }
 
 /// Whether `key` is `masterauth`, which follows `requirepass` at this node, and its shared `value` is a password that was replaced.

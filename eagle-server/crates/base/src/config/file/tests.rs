@@ -19,7 +19,7 @@ fn load_args(dir: &Path, args: &[&[u8]], stdin: &str) -> Result<Startup, ConfigE
             if words.len() > 1 {
                 Ok(())
             } else {
-                Err((1, "Syntax error".into()))
+                Err("Syntax error".into())
             }
         },
     };
@@ -145,7 +145,7 @@ fn errors_quote_the_line() {
             "port 1\nxyz 1 2\n",
             &[],
             2,
-            "xyz 1 2",
+            "xyz (redacted)",
             "Bad directive or wrong number of arguments",
         ),
         (

@@ -31,6 +31,8 @@ topic! {
     aclfile: String = String::new(), "aclfile", TEXT, IMMUTABLE;
     /// Entries of ACL LOG.
     acllog_max_len: u64 = 128, "acllog-max-len", int(0, LONG_MAX);
+    /// File of the audit log, which has logins, refusals and administrative changes; empty means none.
+    audit_logfile: String = String::new(), "audit-logfile", TEXT, IMMUTABLE, OWN;
     /// Channel permissions of a new ACL user.
     acl_pubsub_default: PubsubDefault = PubsubDefault::ResetChannels, "acl-pubsub-default", OneOf;
     /// Who may call DEBUG.

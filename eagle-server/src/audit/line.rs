@@ -1,0 +1,141 @@
+//! An entry of the audit log, as an event and as a line of JSON.
+
+use eagle_base::log::AUDIT;
+use std::fmt::{self, Write};
+use tracing::Event;
+use tracing::field::{Field, Visit};
+
+/// The most bytes of one field that a line has.
+const FIELD_BYTES_MAX: usize = 1024;
+
+/// What has happened.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Login,
+    /// A failed login, or another refusal of somebody who has not logged in.
+    Refused,
+    /// A refusal of a user who lacks a permission.
+    Denied,
+    Users,
+    Settings,
+    Topology,
+    Flush,
+}
+
+impl Kind {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Kind::Login => "login",
+            Kind::Refused => "refused",
+            Kind::Denied => "denied",
+            Kind::Users => "users",
+            Kind::Settings => "settings",
+            Kind::Topology => "topology",
+            Kind::Flush => "flush",
+        }
+    }
+}
+
+pub(crate) struct Entry<'a> {
+    pub kind: Kind,
+    /// Empty if no known user has acted.
+    pub user: &'a [u8],
+    pub address: &'a str,
+    /// The full name of a command, or what has happened without one.
+    pub action: &'a str,
+    /// `ok`, `failed`, or the reason of a refusal.
+    pub outcome: &'a str,
+    /// The name of what has changed.
+    pub target: &'a [u8],
+}
+
+/// Adds an entry to the audit log, if that is on.
+pub(crate) fn record(entry: &Entry<'_>) {
+    tracing::info!(
+        target: AUDIT,
+        event = entry.kind.name(),
+        user = entry.user,
+        address = entry.address,
+        action = entry.action,
+        outcome = entry.outcome,
+        object = entry.target,
+    );
+}
+
+/// The fields of an event, each escaped for JSON.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+pub(super) struct Line {
+    pub event: String,
+    pub user: String,
+    pub address: String,
+    pub action: String,
+    pub outcome: String,
+    pub target: String,
+}
+
+impl Line {
+    pub fn of(event: &Event<'_>) -> Line {
+        let mut line = Line::default();
+        event.record(&mut line);
+        line
+    }
+
+    /// The line that stands for `count` such events, with the present time.
+    pub fn json(&self, count: u64) -> String {
+        let Line {
+            event,
+            user,
+            address,
+            action,
+            outcome,
+            target,
+        } = self;
+        let time = chrono::Utc::now().format("%Y-%m-%dT%H:%M:%S%.3fZ");
+        format!(
+            "{{\"time\":\"{time}\",\"event\":\"{event}\",\"user\":\"{user}\",\"address\":\"{address}\",\"action\":\"{action}\",\
+             \"outcome\":\"{outcome}\",\"target\":\"{target}\",\"count\":{count}}}\n"
+        )
+    }
+}
+
+impl Visit for Line {
+    fn record_bytes(&mut self, field: &Field, value: &[u8]) {
+        let place = match field.name() {
+            "event" => &mut self.event,
+            "user" => &mut self.user,
+            "address" => &mut self.address,
+            "action" => &mut self.action,
+            "outcome" => &mut self.outcome,
+            _ => &mut self.target,
+        };
+        *place = escaped(value);
+    }
+
+    fn record_str(&mut self, field: &Field, value: &str) {
+        self.record_bytes(field, value.as_bytes());
+    }
+
+    fn record_debug(&mut self, _: &Field, _: &dyn fmt::Debug) {}
+}
+
+/// The inside of a JSON string, in printable ASCII, so that no name can end a line or control a terminal. A byte that is not UTF-8
+/// becomes the text `\xNN`.
+fn escaped(bytes: &[u8]) -> String {
+    let mut text = String::new();
+    for chunk in bytes[..bytes.len().min(FIELD_BYTES_MAX)].utf8_chunks() {
+        for unit in chunk.valid().encode_utf16() {
+            let _ = match u8::try_from(unit) {
+                Ok(byte @ (b'"' | b'\\')) => write!(text, "\\{}", char::from(byte)),
+                Ok(byte @ b' '..=b'~') => text.write_char(char::from(byte)),
+                _ => write!(text, "\\u{unit:04x}"),
+            };
+        }
+        for byte in chunk.invalid() {
+            let _ = write!(text, "\\\\x{byte:02x}");
+        }
+    }
+    if bytes.len() > FIELD_BYTES_MAX {
+        text.push_str("...");
+    }
+    text
+}
