@@ -227,31 +227,34 @@ fn the_status_of_a_cluster_that_is_down_is_a_failure() {
 }
 
 #[test]
-fn a_local_cluster_says_that_it_has_lost_its_password_and_preset() {
+fn a_local_cluster_refuses_to_lose_its_password_and_warns_of_a_lost_preset() {
     let (ports, dir) = (Port::claim_row(1), TempDir::new().unwrap());
     let port = ports[0].number().to_string();
+    let folder = dir.path().to_str().unwrap();
+    let line = [
+        "cluster",
+        "start",
+        "--nodes",
+        "1",
+        "--base-port",
+        &port,
+        "--dir",
+        folder,
+    ];
     let start = |options: &[&str]| {
-        let line = [
-            "cluster",
-            "start",
-            "--nodes",
-            "1",
-            "--base-port",
-            &port,
-            "--dir",
-            dir.path().to_str().unwrap(),
-        ];
         let mut local = Running::start(&[&line[..], options].concat());
         local.wait_said("Ctrl-C stops the cluster");
         local.signal(Signal::INT);
         local.finish().success()
     };
     let said = start(&["--", "--requirepass", "sesame", "--preset", "durable"]);
-    assert!(!said.contains("now has NO"), "{said}");
+    assert!(!said.contains("gives it NO"), "{said}");
+    let mut refused = Running::start(&line);
+    refused.wait_said("gives it NO PASSWORD");
+    refused.finish().failure();
+    std::fs::remove_file(dir.path().join("had-password")).unwrap();
     let said = start(&[]);
-    for lost in ["PASSWORD", "PRESET"] {
-        assert!(said.contains(&format!("now has NO {lost}")), "{said}");
-    }
+    assert!(said.contains("gives it NO PRESET"), "{said}");
 }
 
 #[test]

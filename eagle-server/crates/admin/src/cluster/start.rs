@@ -21,7 +21,7 @@ const PORT_MAX: u32 = 55_535;
 /// restart`.
 ///
 /// `-- --requirepass PASSWORD` sets a password, which the nodes also use to authenticate to each other. Options after
-/// `--` are not remembered for the next start.
+/// `--` are not remembered for the next start, which fails if it would drop the password.
 ///
 /// With --tls, clients and nodes use only TLS. A CA and certificates are generated in the cluster's directory `tls`,
 /// and the cluster uses TLS as long as that directory exists. With --cacert, --cert and --key, the nodes use your
@@ -83,7 +83,7 @@ impl Start {
         settings.metrics_offset = self
             .metrics_port
             .map(|first| i32::from(first) - i32::from(manifest.base_port));
-        self.warn_of_lost_options(&settings)?;
+        self.check_lost_options(&settings)?;
         if let Some(advice) = eagle_base::build::advice() {
             say(&advice);
         }
@@ -164,9 +164,9 @@ impl Start {
         Ok(())
     }
 
-    /// Warns if an earlier start had a password or a preset, and this start has none. The empty files `had-password` and `had-preset`
-    /// record what earlier starts had.
-    fn warn_of_lost_options(&self, settings: &Settings) -> Result<(), Failure> {
+    /// Fails if an earlier start had a password and this start has none, and warns of a lost preset. The empty files `had-password` and
+    /// `had-preset` record what earlier starts had.
+    fn check_lost_options(&self, settings: &Settings) -> Result<(), Failure> {
         for (is_set, name, earlier) in [
             (settings.has_login, "password", "a password or users"),
             (settings.has_preset, "preset", "a preset"),
@@ -176,12 +176,16 @@ impl Start {
                 std::fs::write(&mark, "")
                     .map_err(|error| format!("{}: {error}", mark.display()))?;
             } else if mark.exists() {
-                warn(&format!(
-                    "this cluster had {earlier}, and now has NO {}: options after `--` are not \
+                let loss = format!(
+                    "this cluster had {earlier}, and this start gives it NO {}: options after `--` are not \
                      remembered. Give them again, or delete {} if you want no {name}.",
                     name.to_uppercase(),
                     mark.display()
-                ));
+                );
+                if name == "password" {
+                    return fail(loss);
+                }
+                warn(&loss);
             }
         }
         Ok(())

@@ -70,7 +70,10 @@ impl Findings {
         self.check_commands(old, new)?;
         super::modules::check(self, old, new)?;
         if old.has_password() && !new.has_password() {
-            self.warning("the old server has a password, and the new one has none.".to_owned());
+            self.obstacle(format!(
+                "the old server has a password, and {} has none, so everybody could read the data there. Set its `requirepass`",
+                new.address
+            ));
         }
         if Release::of(&old_info) == Release::EagleDb && Release::of(&new_info) != Release::EagleDb
         {
