@@ -52,8 +52,8 @@ COPY docker/valkey-cli.sh /usr/local/bin/valkey-cli
 COPY docker/entrypoint.sh /usr/local/bin/docker-entrypoint.sh
 # The modes of copied files depend on the umask of the clone.
 RUN chmod -R a+rX /usr/local/bin/valkey-cli /usr/local/bin/docker-entrypoint.sh /usr/share/doc/eagledb
-# As in the official images, however the server is started: who may reach a container is its network's business.
-ENV EAGLEDB_DEFAULTS="protected-mode no"
+# However the server is started: without a password it admits other containers, but no public address.
+ENV EAGLEDB_DEFAULTS="protected-mode private"
 VOLUME /data
 WORKDIR /data
 EXPOSE 6379 16379

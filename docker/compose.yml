@@ -40,7 +40,7 @@ x-node: &node
       --cluster-form 3 1 node-1 node-2 node-3 node-4 node-5 node-6
       --cluster-announce-networks published,listen=$$PORT,host=${ANNOUNCE_IP:-127.0.0.1}
       --cluster-lossless yes --appendonly yes
-      --requirepass "$$REDISCLI_AUTH" --masterauth "$$REDISCLI_AUTH"
+      --requirepass "$$REDISCLI_AUTH"
       --metrics-port 9121 --metrics-bind 0.0.0.0
   healthcheck:
     test: [CMD-SHELL, "redis-cli cluster info | grep -q cluster_state:ok && redis-cli info health | grep -q health_ready:1"]

@@ -33,7 +33,8 @@ passwordSecret: ""
 # While you change the password: the Secret with the old one, which stays valid until you remove this value.
 previousPasswordSecret: ""
 
-# A Secret whose key `bus` is the secret of the cluster bus, of 16 bytes or more. Without it, whoever reaches a pod can join the cluster.
+# A Secret whose key `bus` is the secret of the cluster bus, of 16 bytes or more. Without it, the nodes derive one from the password.
+# With a preset, or without a password, they do not, and whoever reaches a pod can join the cluster.
 busSecret: ""
 
 tls:

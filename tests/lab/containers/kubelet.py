@@ -101,7 +101,8 @@ class Pod:
             case {"secretKeyRef": source}:
                 return self.secret(source["name"])[source["key"]]
             case {"configMapKeyRef": source}:
-                return self.api.call("GET", f"configmaps/{source['name']}")["data"][source["key"]]
+                data = self.api.call("GET", f"configmaps/{source['name']}")["data"]
+                return data.get(source["key"], "") if source.get("optional") else data[source["key"]]
             case {"fieldRef": source}:
                 return {"metadata.name": self.name, "status.podIP": self.address, "spec.nodeName": self.machine}[source["fieldPath"]]
         return variable.get("value", "")
@@ -134,7 +135,7 @@ class Pod:
                 data.mkdir(parents=True, exist_ok=True)
                 shutil.chown(data, user)
         values["PATH"] = f"{Path('images', self.container['image']).resolve()}:/usr/sbin:/usr/bin"
-        values["EAGLEDB_DEFAULTS"] = "protected-mode no"
+        values["EAGLEDB_DEFAULTS"] = "protected-mode private"
         script = f'mount --bind {own}/run /run && exec setpriv --reuid {user} --regid {user} --clear-groups docker-entrypoint.sh "$@"'
         with open(f"{self.name}.log", "a") as log:
             line = ["ip", "netns", "exec", self.net, "sh", "-c", script, "sh", *words]

@@ -62,12 +62,12 @@ impl Image {
 const LIMIT: Duration = Duration::from_secs(60);
 
 #[test]
-fn protected_mode_is_off_however_the_server_is_started() {
+fn only_private_addresses_are_admitted_however_the_server_is_started() {
     let image = Image::new();
     let in_shell = ["sh", "-c", "'exec redis-server \"$@\"'", "sh"];
     for words in [&[][..], &["redis-server"], &["valkey-server"], &in_shell] {
         let value = |file| image.value(&[], words, file, "protected-mode");
-        assert_eq!(value(""), "no", "{words:?}");
+        assert_eq!(value(""), "private", "{words:?}");
         assert_eq!(value("protected-mode yes"), "yes", "{words:?}");
     }
 }
@@ -112,5 +112,67 @@ fn root_becomes_the_servers_user_as_far_as_it_may() {
         image.add("find", find);
         let said = tool::run("env", &[&path, "USER_ID=0", &entry, program], "", LIMIT).success();
         assert!(said.contains(&format!("runs as {user}\n")), "{said}");
+    }
+}
+
+/// What a stand-in for the server says when root starts it with a closed configuration file. `chown` is the stand-in for that program.
+fn start_with_closed_file(variable: &str, chown: &str) -> String {
+    let image = Image::new();
+    let dir = image.programs.path().display().to_string();
+    let file = format!("{dir}/redis.conf");
+    fs::write(&file, "hz 20\n").unwrap();
+    image.add(
+        "redis-server",
+        "echo runs as $(id -u) with \"${1##*/}\" $2 $(cat)",
+    );
+    image.add(
+        "setpriv",
+        "shift 4 && [ $1 != test -o -e \"$3.given\" ] && USER_ID=999 exec \"$@\"",
+    );
+    image.add("find", "echo data given");
+    image.add("chown", chown);
+    let (path, entry) = (
+        format!("PATH={dir}:/usr/bin:/bin"),
+        input("docker/entrypoint.sh"),
+    );
+    let line = [
+        &path,
+        "USER_ID=0",
+        variable,
+        entry.to_str().unwrap(),
+        "redis-server",
+        &file,
+        "--save",
+    ];
+    tool::run("env", &line, "", LIMIT).success()
+}
+
+#[test]
+fn roots_configuration_is_read_and_the_variables_of_redis_are_honoured() {
+    let gives = "touch \"$2.given\"";
+    for (variable, chown, start) in [
+        (
+            "A=",
+            gives,
+            "data given\nruns as 999 with redis.conf --save\n",
+        ),
+        (
+            "A=",
+            "false",
+            "data given\nruns as 999 with - --save hz 20\n",
+        ),
+        (
+            "SKIP_FIX_PERMS=1",
+            gives,
+            "runs as 999 with - --save hz 20\n",
+        ),
+        (
+            "SKIP_DROP_PRIVS=1",
+            gives,
+            "runs as 0 with redis.conf --save\n",
+        ),
+    ] {
+        let said = start_with_closed_file(variable, chown);
+        assert!(said.starts_with(start), "{variable} {chown}: {said}");
     }
 }

@@ -149,8 +149,9 @@ change_bus_secret() {
   for pod in "${running[@]}"; do
     old=$(setting "$pod" cluster-bus-secret)
     [[ $old != "$BUS_SECRET" ]] || continue
+    # A node that derives its secret from the password may still have links without it.
+    [[ -n $old && $(cluster_field cluster_bus_links_without_secret "$pod") == 0 ]] || configure "$pod" cluster-bus-secret-required no
     configure "$pod" cluster-bus-second-secret "$BUS_SECRET"
-    [[ -n $old ]] || configure "$pod" cluster-bus-secret-required no
     changed[pod]=$old
   done
   for pod in "${!changed[@]}"; do
@@ -233,8 +234,9 @@ case $1 in
     fi
     wait_for 60 may_upgrade
     [[ -z ${MAXMEMORY:-} ]] || check_memory
-    [[ -z $password ]] || change_password
+    # In this order, a node never starts to derive a bus secret that is about to be replaced.
     [[ -z ${BUS_SECRET:-} ]] || change_bus_secret
+    [[ -z $password ]] || change_password
     [[ -n ${SENTINEL:-} ]] || ((members[-1] < count)) || scale
     ;;
   reshape)

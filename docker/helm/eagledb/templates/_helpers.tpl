@@ -57,6 +57,7 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{/* The server's command line. A shell chooses the address of the probes, because a machine may lack either kind. */}}
 {{- define "eagledb.args" -}}
 {{- $start := `case $POD_IP in *:*) all=:: ;; *) all=0.0.0.0 ;; esac; exec docker-entrypoint.sh eagledb --metrics-bind $all "$@"` -}}
+{{- $start = print (.Files.Get "files/secrets.sh") $start -}}
 {{- $args := list "sh" "-c" $start "sh" "--metrics-port" "9121" "--cluster-enabled" "yes" "--cluster-form $(CLUSTER_FORM)" -}}
 {{- with .Values.sentinel -}}
 {{- $role := `case $POD_NAME in *-2) set -- --cluster-witness yes "$@" ;; *) set -- "--cluster-form $CLUSTER_FORM" "$@" ;; esac; ` -}}
@@ -99,7 +100,6 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 {{- if .Values.previousPasswordSecret -}}
 {{- $_ := required "previousPasswordSecret needs passwordSecret" .Values.passwordSecret -}}
-{{- $args = concat $args (list "--user" "default" "on" ">$(REDISCLI_AUTH)" ">$(PREVIOUS_PASSWORD)" "~*" "&*" "+@all") -}}
 {{- end -}}
 {{- if .Values.busSecret -}}
 {{- $args = concat $args (list "--cluster-bus-secret" "$(BUS_SECRET)") -}}

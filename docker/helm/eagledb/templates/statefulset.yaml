@@ -64,6 +64,11 @@ spec:
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: ZONE, valueFrom: {fieldRef: {fieldPath: {{ .Values.zoneField | quote }}}}}
             - {name: CLUSTER_FORM, valueFrom: {configMapKeyRef: {name: {{ include "eagledb.name" . }}-form, key: line}}}
+            - {name: OWN_PASSWORD, value: {{ .Values.passwordSecret | default "" | quote }}}
+            - {name: OWN_PREVIOUS, value: {{ .Values.previousPasswordSecret | default "" | quote }}}
+            - {name: OWN_BUS, value: {{ .Values.busSecret | default "" | quote }}}
+            - {name: VALID_PASSWORDS, valueFrom: {configMapKeyRef: {name: {{ include "eagledb.name" . }}-form, key: passwords, optional: true}}}
+            - {name: VALID_BUS, valueFrom: {configMapKeyRef: {name: {{ include "eagledb.name" . }}-form, key: bus, optional: true}}}
             {{- include "eagledb.secrets" . | nindent 12 }}
             {{- with .Values.sentinelPasswordSecret }}
             - {name: SENTINEL_PASSWORD, valueFrom: {secretKeyRef: {name: {{ . | quote }}, key: password}}}
