@@ -286,3 +286,13 @@ fn in_a_cluster_a_replica_keeps_its_copy_from_a_redis_that_has_returned_empty() 
     });
     assert!(has_kept(replica, "first"));
 }
+
+#[test]
+fn a_script_waits_for_replicas_as_a_command_does() {
+    let [mut primary, mut replica] = pair(launch(), launch());
+    replica.kill9();
+    cut_power(&mut primary);
+    primary.start();
+    let script = ["EVAL", "return redis.call('incr', 'count')", "0"];
+    assert_eq!(primary.client().call(&script).int(), 1);
+}

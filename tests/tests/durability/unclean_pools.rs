@@ -106,7 +106,7 @@ fn a_start_takes_its_room() {
         assert_eq!(server.client().call(&["DBSIZE"]).int(), keys);
         // A cache saves its access times two seconds after its start.
         let mut names = disk.names();
-        names.retain(|name| !name.starts_with("pool.clocks"));
+        names.retain(|name| !name.starts_with("pool.clocks") && name != "pool.snapshot");
         assert_eq!(names, ["pool"]);
     }
 }

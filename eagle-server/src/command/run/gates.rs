@@ -37,7 +37,7 @@ pub(in crate::command) const NOT_READY: CommandError =
     CommandError::new("LOADING This primary does not know yet whether its data are current");
 
 /// A client learns of the first that refuses. A new gate needs its quick test in [`any_may_be_closed`].
-const GATES: [Gate; 12] = [
+const GATES: [Gate; 13] = [
     Gate {
         applies: |request, _| {
             request.has(Flags::WRITE) && !request.is(Traits::EMPTIES)
@@ -116,6 +116,14 @@ const GATES: [Gate; 12] = [
                 Doubt::Outdated | Doubt::AwaitsReplicas => Some(NOT_READY),
                 Doubt::Lost => Some(DATA_LOST),
             }
+        },
+    },
+    // A command inside a script or a transaction cannot wait, so the whole request does.
+    Gate {
+        applies: |request, _| request.entry.runs_script() || request.is(Traits::RUNS_QUEUE),
+        refusal: |node, _| {
+            let doubt = node.replication.doubt.get()?;
+            matches!(doubt, Doubt::Outdated | Doubt::AwaitsReplicas).then_some(NOT_READY)
         },
     },
     // Sentinel takes this answer to PING for a failure, and promotes a replica.

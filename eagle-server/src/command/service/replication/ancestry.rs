@@ -70,7 +70,9 @@ pub(crate) fn restore(node: &Node) {
         }
     }
     // The ancestry names the pool by its ID and by the creation time of its file. Release 0.6.0 has left that time out.
-    let file = (node.storage.opened.0.path.as_ref()).filter(|_| !is_in_shared_memory(node));
+    // A pool in shared memory gets a new file at each start.
+    let is_in_file = !node.config.load().pool.pool_path.starts_with("shm:");
+    let file = (node.storage.opened.0.path.as_ref()).filter(|_| is_in_file);
     let born = file.and_then(|path| path.metadata().ok()?.created().ok());
     let born = born.and_then(|born| born.duration_since(UNIX_EPOCH).ok());
     let named = pool ^ u128::from(born.unwrap_or_default().as_nanos() as u64);
@@ -84,11 +86,6 @@ pub(crate) fn restore(node: &Node) {
         is_pool_copied: is_other && before >> u64::BITS == pool >> u64::BITS,
         ..AncestryFile::default()
     };
-}
-
-/// Such a pool gets a new file at each start.
-fn is_in_shared_memory(node: &Node) -> bool {
-    crate::opening::wants_shm(&node.config.load())
 }
 
 /// Returns the reason for this replica's promotion: an ordinary failover, a lossless one, or one after a loss of data. The reason is

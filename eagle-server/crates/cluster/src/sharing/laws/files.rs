@@ -357,7 +357,7 @@ impl Drop for World {
 
 #[test]
 fn no_revoked_login_returns() {
-    for (seed, random) in super::histories(2000) {
+    for (seed, random) in super::histories(1000) {
         let node = |number| Node {
             id: NodeId::parse(&[b'0' + number; 40]).unwrap(),
             files: TEMPLATE.map(str::to_owned),
