@@ -355,9 +355,14 @@ impl Replicas {
         self.is_known.store(true, Ordering::Release);
     }
 
+    /// Stops keeping the backlog for replicas that are away. Call it after FLUSHALL: a full synchronisation then costs next to nothing.
+    pub fn give_up_absent(&self) {
+        self.is_known.store(self.follow(), Ordering::Release);
+    }
+
     /// Like [`Replicas::want_backlog`], but false if there has never been a replica.
     pub fn may_resume(&self, ttl_s: u64, now_s: u64) -> bool {
-        self.is_known.load(Ordering::Acquire) && self.want_backlog(ttl_s, now_s)
+        self.follow() || self.is_known.load(Ordering::Acquire) && self.want_backlog(ttl_s, now_s)
     }
 
     /// Only replicas that are online and whole count.

@@ -321,3 +321,14 @@ fn the_backlog_stays_for_a_replica_that_is_away() {
     assert_same(&primary, &replica);
     assert_eq!(number(&mut primary.client(), "sync_full"), 0);
 }
+
+#[test]
+fn flushall_also_ends_the_backlog_that_a_kill_has_left() {
+    let mut server = Preset::None.launch().start();
+    server.client().call(&["SET", "key", "GONE"]).assert_ok();
+    server.kill9();
+    server.start();
+    server.client().call(&["FLUSHALL"]).assert_ok();
+    assert!(server.stop().success());
+    assert_eq!(found(&server, "GONE"), BTreeSet::new());
+}

@@ -265,6 +265,7 @@ fn flushall(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     cx.flushed();
     // Cancel the running snapshot: it still has the flushed keys.
     cx.node.files.saving.call_off();
+    cx.node.replication.replicas.give_up_absent();
     let saves = !cx.config.persistence.save.is_empty();
     let entries = search::drop_flushed(cx, 0..DATABASES_MAX as u8);
     if cx.node.is_damaged() {
