@@ -22,7 +22,7 @@ case "${1##*/}" in
       if [ -z "${SKIP_FIX_PERMS:-}" ]; then
         find . ! -user redis -exec chown --no-dereference redis:redis {} + ||
           echo "Some files in $PWD keep their owner. The server runs as the user redis." >&2
-        ! is_closed "${2:-}" || chown redis "$2" 2>/dev/null || true
+        ! is_closed "${2:-}" || chown --no-dereference redis "$2" 2>/dev/null || true
       fi
       # The file is on a read-only mount, or in a closed directory. Root opens it for the server.
       if is_closed "${2:-}"; then

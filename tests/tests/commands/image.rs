@@ -149,7 +149,7 @@ fn start_with_closed_file(variable: &str, chown: &str) -> String {
 
 #[test]
 fn roots_configuration_is_read_and_the_variables_of_redis_are_honoured() {
-    let gives = "touch \"$2.given\"";
+    let gives = "touch \"$3.given\"";
     for (variable, chown, start) in [
         (
             "A=",
