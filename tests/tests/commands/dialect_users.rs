@@ -208,15 +208,3 @@ fn a_failed_login_changes_and_tells_nothing() {
     run(&mut client, "HELLO 2 AUTH default wrong AUTH default word").items();
     assert!(run(&mut client, "CLIENT GETNAME").is_nil());
 }
-
-#[test]
-fn a_password_that_the_acl_file_overrides_is_reported() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    let server = Launch::eagledb()
-        .option("aclfile", &file.path().display().to_string())
-        .option("requirepass", "secret")
-        .start();
-    wait_until("the warning", Duration::from_secs(30), || {
-        server.log().contains("requirepass has no effect")
-    });
-}

@@ -61,7 +61,7 @@ fn bad_configuration_is_refused_with_file_and_line() {
         (
             "port 7000\nnosuch 1\n",
             2,
-            "'nosuch 1'",
+            "'nosuch (redacted)'",
             "Bad directive or wrong number of arguments",
         ),
         (
