@@ -141,7 +141,12 @@ fn a_full_disk_prevents_no_start_and_health_says_so() {
         .settle();
     disk.fill();
     server.start();
-    set_keys(&server, 10);
+    // The full disk refuses writes while an attempt to begin the files is running.
+    wait_until("a write between two attempts", LONG, || {
+        let reply = server.client().call(&["SET", "key", "v"]);
+        assert!(reply.error().is_none_or(|it| it.starts_with("MISCONF")));
+        reply.error().is_none()
+    });
     let is_failing = || {
         server
             .client()
@@ -156,7 +161,7 @@ fn a_full_disk_prevents_no_start_and_health_says_so() {
         !is_failing() && server.client().info("aof_rewrite_in_progress") == "0"
     });
     cut_power_and_start(&mut server);
-    assert_eq!(keys(&server), 10);
+    assert_eq!(keys(&server), 1);
 }
 
 #[test]
