@@ -279,14 +279,17 @@ impl<'n> Keeper<'n> {
         self.cancel_merge(|_, _| true);
         // The journal may have more notes in memory than in its ring.
         let goal = Goal::present(keyspace);
-        while self
-            .jobs
-            .update(State::catch_up)
-            .is_ok_and(|state| !state.has_reached(goal))
-        {}
+        // After damage, an index with SKIPINITIALSCAN learns from the journal which keys it covers.
+        let mut is_journal_needed = true;
+        while self.jobs.update(State::catch_up).is_ok_and(|state| {
+            is_journal_needed = state.indexes.all().any(|it| it.coverage.since.is_some());
+            !state.has_reached(goal)
+        }) {}
         self.store_if_due(true);
         if keyspace.may_erase() {
             keyspace.free_index_parts(&mut self.worker);
+        }
+        if keyspace.may_erase() && !is_journal_needed {
             keyspace.erase_journal(match keyspace.journal_is_on() {
                 true => indexes.checkpoint.lock().position,
                 false => keyspace.journal_head(),

@@ -101,8 +101,10 @@ pub(super) async fn serve_until_shutdown(
         }
         _ => {
             crate::opening::close_earlier_files(&node.config.snapshot());
-            if node.keyspace.ring_state().floor < found_ring_head {
-                // An earlier process has kept the backlog, perhaps for a replica.
+            let has_replicated =
+                node.cluster.is_some() || node.replication.ancestry().saved.is_some();
+            if has_replicated && node.keyspace.ring_state().floor < found_ring_head {
+                // An earlier process has kept the backlog for a replica. One that is Redis leaves no ancestry, and has until the first round.
                 node.replication.replicas.expect_return();
             }
             command::foreign_keys::start(node);

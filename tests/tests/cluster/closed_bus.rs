@@ -169,3 +169,33 @@ fn protected_mode_covers_the_bus() {
             .contains("Protected mode refuses the cluster bus link")
     );
 }
+
+#[test]
+fn a_node_that_joins_a_closed_cluster_does_not_wait_for_a_dead_one() {
+    let mut nodes = Vec::from_iter((0..3).map(|_| with_password(Launch::eagledb())));
+    create(&nodes, "0");
+    write(&nodes);
+    wait_closed(&nodes);
+    let new = with_password(Launch::eagledb());
+    let meet = format!("CLUSTER MEET 127.0.0.1 {}", nodes[0].port());
+    nodes[2].kill9();
+    call(&new, WORD, &meet).assert_ok();
+    wait_until("the new node to learn of the dead one", LONG, || {
+        knows(&new, &nodes[2])
+    });
+    wait_closed(&[new]);
+}
+
+#[test]
+fn health_tells_of_an_open_bus_if_only_the_default_user_has_the_password() {
+    let line = format!("user default on >{WORD} ~* &* +@all\n");
+    let launch = node(Launch::eagledb()).config_file(&line);
+    let nodes = Vec::from_iter((0..3).map(|_| launch.clone().start()));
+    create(&nodes, "0");
+    write(&nodes);
+    wait_until("the finding", LONG, || {
+        nodes
+            .iter()
+            .any(|it| health(it).contains("admits everybody"))
+    });
+}

@@ -615,3 +615,51 @@ fn the_memory_of_an_earlier_release_keeps_its_revocations() {
         }
     }
 }
+
+#[test]
+fn a_line_with_a_revoked_password_applies_without_it() {
+    let mut nodes = shard(Preset::Cache.launch(), TEMPLATE, "old");
+    for rules in [">typo ~* +@all", ">word >fresh +ping"] {
+        write(
+            &nodes[1],
+            &format!("requirepass old\nuser leaver on {rules}\n"),
+        );
+        restart(&mut nodes[1]);
+    }
+    assert!(
+        ["word", "typo"]
+            .iter()
+            .all(|it| login(&nodes[1], "leaver", it).is_none())
+    );
+    let mut client = login(&nodes[1], "leaver", "fresh").unwrap();
+    assert!(
+        client
+            .call(&["DBSIZE"])
+            .expect_error()
+            .starts_with("NOPERM")
+    );
+    call(&nodes[1], "old", "ACL SETUSER leaver >word").assert_ok();
+    let mut client = login(&nodes[1], "leaver", "word").unwrap();
+    assert_eq!(client.call(&["PING"]).text(), "PONG");
+}
+
+#[test]
+fn a_password_that_returns_to_a_line_ends_the_access_without_one() {
+    let launch = Preset::Cache
+        .launch()
+        .option("cluster-bus-secret", "the-secret-of-the-bus");
+    let text = |rule| format!("user default on {rule} ~* &* +@all\nuser leaver on {rule}\n");
+    let mut node = settle(launch, &text(">old"));
+    node.start();
+    call(&node, "old", "CLUSTER ADDSLOTS 0").assert_ok();
+    for rule in ["nopass", ">old"] {
+        write(&node, &text(rule));
+        restart(&mut node);
+    }
+    assert!(
+        ["default", "leaver"]
+            .iter()
+            .all(|it| login(&node, it, "junk").is_none())
+    );
+    wait_health(&node, "old", "revoked login of leaver");
+}

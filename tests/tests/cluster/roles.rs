@@ -147,6 +147,12 @@ fn roles_are_shared_like_users() {
         run(&nodes[1], "CONFIG REWRITE").assert_ok();
         edit(&nodes[1], |line| Some(line.replace("~a:*", "~b:*")));
         nodes[1..].iter_mut().for_each(restart);
+        wait_until("health to name the line", LONG, || {
+            let health = run(&nodes[1], "INFO health").text();
+            health.contains("the line of role reader")
+        });
+        wait_rights(nodes, "GET b:1", false);
+        run(&nodes[2], "ACL SETROLE reader resetkeys ~b:*").assert_ok();
         wait_rights(nodes, "GET b:1", true);
         wait_rights(nodes, "GET a:1", false);
         run(&nodes[2], "ACL SETUSER ann resetroles").assert_ok();
@@ -252,11 +258,10 @@ fn a_role_that_is_deleted_while_it_is_given_stays_visible_and_is_reported() {
     });
 
     // Other changes of the user keep the role.
-    run(&nodes[2], "ACL SETUSER ann +echo").assert_ok();
+    run(&nodes[2], "ACL SETUSER ann +ping").assert_ok();
     run(&nodes[2], "CONFIG REWRITE").assert_ok();
-    edit(&nodes[2], |line| Some(line.replace("+echo", "+ping")));
     restart(&mut nodes[2]);
-    wait_until("the edit to arrive", LONG, || {
+    wait_until("the change to arrive", LONG, || {
         nodes.iter().all(|it| may(it, "ann", "PING"))
     });
     assert!(listed(&nodes[0], "ann").contains(" role=gone "));

@@ -25,7 +25,8 @@ fn launch() -> Launch {
 fn clients<const COUNT: usize>(server: &Server) -> [Client; COUNT] {
     std::array::from_fn(|_| {
         let mut client = server.client();
-        client.call(&["PING"]).assert_no_error();
+        // Unlike PING, this waits until a new server serves its data.
+        client.call(&["EXISTS", "none"]).assert_no_error();
         client
     })
 }

@@ -323,12 +323,27 @@ fn the_backlog_stays_for_a_replica_that_is_away() {
 }
 
 #[test]
-fn flushall_also_ends_the_backlog_that_a_kill_has_left() {
-    let mut server = Preset::None.launch().start();
-    server.client().call(&["SET", "key", "GONE"]).assert_ok();
-    server.kill9();
-    server.start();
-    server.client().call(&["FLUSHALL"]).assert_ok();
-    assert!(server.stop().success());
-    assert_eq!(found(&server, "GONE"), BTreeSet::new());
+fn the_backlog_that_a_kill_has_left_goes_without_replicas_and_after_flushall() {
+    let single = Preset::None.launch();
+    for (launch, removal) in [
+        (single.clone(), "DEL key"),
+        (single.cluster_node(2000), "FLUSHALL"),
+    ] {
+        let mut server = launch.start();
+        let _ = server
+            .client()
+            .call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
+        let serve = |server: &Server, line: &str| {
+            let words = Vec::from_iter(line.split(' '));
+            wait_until(line, LONG, || {
+                server.client().call(&words).error().is_none()
+            });
+        };
+        serve(&server, "SET key GONE");
+        server.kill9();
+        server.start();
+        serve(&server, removal);
+        assert!(server.stop().success());
+        assert_eq!(found(&server, "GONE"), BTreeSet::new(), "{removal}");
+    }
 }

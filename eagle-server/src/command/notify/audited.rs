@@ -22,11 +22,15 @@ enum Shown {
 }
 
 const AUDITED: &[(Kind, Shown, &str)] = &[
-    (Kind::Users, Shown::Rules, "acl|setuser acl|setrole"),
+    (
+        Kind::Users,
+        Shown::Rules,
+        "acl|setuser acl|setrole acl|deluser",
+    ),
     (
         Kind::Users,
         Shown::Arguments,
-        "acl|deluser acl|delrole acl|load acl|save",
+        "acl|delrole acl|load acl|save",
     ),
     (
         Kind::Settings,

@@ -35,7 +35,9 @@ fn harmless_len(line: &[u8], is_option: bool) -> usize {
     };
     if is_open {
         let comment = rest.iter().position(|byte| *byte == b'#');
-        let ends = [comment.map(|at| at + 1), secret_start(rest)];
+        // A URL may have a password before its host.
+        let url = memchr::memmem::find(rest, b"://").map(|at| at + 3);
+        let ends = [comment.map(|at| at + 1), url, secret_start(rest)];
         return end + ends.into_iter().flatten().min().unwrap_or(rest.len());
     }
     if matches!(&name[..], b"user" | b"role" | b"loadmodule") {

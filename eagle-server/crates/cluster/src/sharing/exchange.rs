@@ -71,6 +71,8 @@ pub struct State {
     pub has_not_heard: bool,
     /// Other nodes have had the same entries as this one since its start, so any further entry is a new change.
     pub has_agreed: bool,
+    /// When this node has read its files, in Unix milliseconds.
+    pub opened_ms: u64,
     /// Why the file of `edits` lacks their last change.
     pub edits_error: Option<String>,
     /// Why values are not in force on this node.
@@ -98,7 +100,7 @@ impl State {
         self.spread = Spread::new(Subject::Values);
         let keys = self.spread.merge(&file::read(&path, "shared values")?);
         self.unapplied.extend(keys);
-        self.log = file::Log::new(path);
+        (self.log, self.opened_ms) = (file::Log::new(path), unix_ms());
         Ok(())
     }
 
@@ -186,6 +188,7 @@ impl State {
                 log: std::mem::take(&mut self.log),
                 spread: Spread::new(Subject::Values),
                 edits: std::mem::take(&mut self.edits),
+                opened_ms: self.opened_ms,
                 ..State::default()
             };
             self.store_merged(None);

@@ -23,6 +23,6 @@ pub(crate) use exchange::Sharing;
 pub use exchange::{Report, State, Topics};
 pub use holders::Holder;
 pub use keyring::{Keyring, Peer};
-pub use passwords::Passwords;
+pub use passwords::{Closing, Passwords};
 pub use spread::{Change, Contact, RETRY_PAUSE, Spread, Subject};
 pub use wire::{entries, read_entries};

@@ -27,19 +27,27 @@ pub(super) struct Credentials {
     catalogue: Digest,
     /// The logins of all users but `default`.
     logins: Digest,
-    /// The node has data, or has already closed its bus.
-    has_data: bool,
+    progress: Closing,
+}
+
+/// How far a node is with closing its bus.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Closing {
+    #[default]
+    AwaitsData,
+    AwaitsNodes,
+    Done,
 }
 
 impl Credentials {
     pub fn bytes(&self) -> Vec<u8> {
-        let has_data = [self.has_data.into(); size_of::<Digest>()];
+        let progress = [self.progress as u8; size_of::<Digest>()];
         [
             self.secret,
             self.password,
             self.catalogue,
             self.logins,
-            has_data,
+            progress,
         ]
         .concat()
     }
@@ -71,7 +79,7 @@ impl Passwords {
         keyring: &super::Keyring,
         password: &[u8],
         users: Option<[u64; 2]>,
-        has_data: bool,
+        progress: Closing,
     ) {
         let (wanted, proved) = (keyring.wanted().as_bytes(), keyring.proved().as_bytes());
         let keyed = |number: u64| digest(wanted, "EagleDB users", &number.to_be_bytes());
@@ -81,13 +89,22 @@ impl Passwords {
             password: digest(proved, "EagleDB requirepass", password),
             catalogue,
             logins,
-            has_data: has_data || !keyring.is_open(),
+            progress,
         };
     }
 
     /// Whether this node or another one has told that the cluster has data.
     pub fn has_any_data(&self) -> bool {
-        self.credentials.has_data || self.peer_credentials.values().any(|it| it.has_data)
+        let mut all = self.peer_credentials.values().chain([&self.credentials]);
+        all.any(|it| it.progress > Closing::AwaitsData)
+    }
+
+    /// Another node that has closed its bus with the secret that this node wants.
+    pub fn closed_peer(&self) -> Option<NodeId> {
+        let mut peers = self.peer_credentials.iter();
+        let closed =
+            peers.find(|(id, it)| it.progress == Closing::Done && self.wants_same_secret(id));
+        closed.map(|(id, _)| *id)
     }
 
     pub(super) fn note(&mut self, sender: NodeId, body: &[u8]) {
@@ -103,7 +120,11 @@ impl Passwords {
                 password,
                 catalogue,
                 logins,
-                has_data: rest.first().is_some_and(|it| it[0] != 0),
+                progress: match rest.first() {
+                    Some([1, ..]) => Closing::AwaitsNodes,
+                    Some([2, ..]) => Closing::Done,
+                    _ => Closing::AwaitsData,
+                },
             };
             self.peer_credentials.insert(sender, credentials);
         }

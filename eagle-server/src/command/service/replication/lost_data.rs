@@ -142,13 +142,18 @@ fn hold(node: &Node, share_history: bool) -> bool {
     if node.replication.doubt.is(Doubt::Lost) {
         return true;
     }
+    let position = node.replication.history.position(&node.keyspace);
     let is_lost = match node.files.start.data() {
         Some((StartData::Old, _)) => true,
-        // The node may have been restarted once more since it returned empty.
-        Some((StartData::Recent, _)) => !share_history,
+        // The node may have been restarted once more since it returned empty. But a kill can also make a pool that has had replicas forget
+        // an earlier replication ID.
+        Some((StartData::Recent, _)) => {
+            let file = node.replication.ancestry();
+            let is_intact = file.saved.is_some() && !file.own.is_reloaded;
+            !share_history && (!is_intact || position.latest_beginning().0 == Some(Cause::Loss))
+        }
         Some((StartData::Brought, _)) | None => false,
     };
-    let position = node.replication.history.position(&node.keyspace);
     let has_gone_on =
         unix_ms() > position.latest_beginning().1 + GONE_ON_MS && !node.keyspace.is_empty();
     if !is_lost || has_gone_on || !began_after_loss(node) {

@@ -48,7 +48,10 @@ fn of_lines(node: &Node, state: &mut State) -> Vec<String> {
     };
     let conflicts = edits.new_lines().filter(|(key, rules)| differs(key, rules));
     let conflicts = Vec::from_iter(conflicts.map(|(key, _)| named(key)));
-    let held = Vec::from_iter(edits.held().filter(|key| **key != DEFAULT_USER).map(named));
+    // CONFIG SET outdates the line of the default user, which is no conflict.
+    let is_news =
+        |key: &&Key| **key != DEFAULT_USER || edits.new_lines().any(|(new, _)| new == *key);
+    let held = Vec::from_iter(edits.held().filter(is_news).map(named));
     let mut sentences = Vec::new();
     if !conflicts.is_empty() {
         sentences.push(format!(

@@ -15,8 +15,8 @@ use eagle_base::config::topic::preset::Preset;
 use eagle_base::whole_file::{Draft, sync_folder};
 use eagle_cluster::Cluster;
 use eagle_cluster::bus::secret::Secrets;
-use eagle_cluster::sharing::Keyring;
 use eagle_cluster::sharing::edits::DEFAULT_USER;
+use eagle_cluster::sharing::{Closing, Keyring};
 use eagle_cluster::state::ClusterState;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -117,8 +117,16 @@ pub(super) fn closes_late(node: &Node, keyring: &Keyring) -> bool {
     keyring.is_open() && may_close_late(&node.config.load(), is_named)
 }
 
+pub(super) fn progress(node: &Node, cluster: &Cluster, keyring: &Keyring) -> Closing {
+    match keyring.is_open() {
+        false if !foreign_nodes::are_admitted(node) => Closing::Done,
+        true if !closes_late(node, keyring) || !has_data(node, cluster) => Closing::AwaitsData,
+        _ => Closing::AwaitsNodes,
+    }
+}
+
 /// Whether this node has keys, or has published a message since it last left a cluster.
-pub(super) fn has_data(node: &Node, cluster: &Cluster) -> bool {
+fn has_data(node: &Node, cluster: &Cluster) -> bool {
     let published = cluster.look(ClusterState::published_count);
     !node.keyspace.is_empty() || published > node.peers.bus_secrets.lock().published_before
 }
@@ -159,6 +167,20 @@ pub(super) fn is_of_former_password(node: &Node) -> bool {
         && !password.is_empty()
         && node.clients.acl.default_user().user().is_enabled()
         && follows_password(node)
+}
+
+/// A sentence for the health report, if clients need a password but the node has none from which to derive a bus secret.
+pub(super) fn lack(node: &Node, cluster: &Cluster) -> Option<String> {
+    let config = node.config.load();
+    let is_lacking = secret_of(&config).is_empty()
+        && !config.tls.tls_cluster
+        && !node.clients.acl.default_user().is_open()
+        && !node.peers.bus_secrets.lock().is_named
+        && !node.keyspace.is_empty()
+        && cluster.topology().nodes().count() > 1;
+    is_lacking.then(|| {
+        "Clients must log in, but the cluster bus admits everybody. Give all nodes the same `masterauth` or `cluster-bus-secret`.".to_owned()
+    })
 }
 
 fn file(config: &Config) -> PathBuf {
@@ -230,8 +252,10 @@ pub(super) fn follow(node: &Node, cluster: &Cluster, before: &Keyring) {
     }
     let closes_late = closes_late(node, before);
     let may_end = !closes_late || cluster.lock_shared().passwords.has_any_data();
+    // A node that has closed its bus has already waited for all others.
+    let closed = cluster.lock_shared().passwords.closed_peer();
     let awaited = match closes_late {
-        true => Some(peers::known(cluster)),
+        true => Some(closed.map_or_else(|| peers::known(cluster), |id| vec![id])),
         false => peers::running(cluster),
     };
     let peers = awaited.map(|ids| {

@@ -164,7 +164,8 @@ fn apply_new(node: &Node, state: &mut State, mut end: &mut dyn FnMut(&Arc<Client
         let before = (is_due && audit::is_on()).then(|| in_force(node, &key));
         let outcome = match (key.0, entry.value.as_deref()) {
             (Kind::User, _) if is_due => {
-                let is_command = state.has_agreed;
+                // The clock decides only whether health names a line, and only for a change that comes just as the node joins.
+                let is_command = state.has_agreed || entry.version.time_ms >= state.opened_ms;
                 let (edits, catalogue) = state.edits_and_catalogue();
                 let rules = edits.put_in_force(&key, catalogue, is_command).flatten();
                 apply_user(node, &key.1, rules.as_deref(), &mut end)

@@ -52,7 +52,7 @@ topic! {
     pool_log_size: u64 = 8 << 20, "pool-log-size", memory(1 << 16, 512 << 20), OWN;
     /// Keep checksums in the pool, so that damage on the disk is noticed. Without them, release 0.2.0 can open it.
     pool_checksums: bool = true, "pool-checksums", YesNo, IMMUTABLE, OWN;
-    /// Seconds for which a block must be unchanged to get its checksum, and between two background checks.
+    /// Seconds for which a block must be unchanged to get its checksum, between two background checks, and between two erasures of deleted data.
     pool_checksum_period: u32 = 30, "pool-checksum-period", int(1, 86_400), OWN;
     /// How much memory a pool on a disk may spend so that writes change fewer pages of its file, in percent of the data.
     pool_spare_percent: u32 = 10, "pool-spare-percent", int(0, 50), OWN;

@@ -3,7 +3,7 @@
 //! ```text
 //!   a shared user's line is removed or disabled   that reaches all nodes, once this node has heard from the cluster
 //!   any other line of a shared user               changes nothing
-//!   a line with a revoked password                is *held*: the user keeps its last rules
+//!   a line with a revoked password                is *held*: it applies without that password
 //!   a changed line of a shared setting            applies to this node, until the shared value changes
 //!   a changed `requirepass`                       the same, unless this node has had that password before
 //! ```
@@ -46,7 +46,7 @@ struct Line {
     last: Option<Bytes>,
     /// The rules that the line gives. They are not stored, as each start reads them.
     rules: Option<Bytes>,
-    /// The user keeps its last rules. That is not stored either.
+    /// The line has a revoked password. That is not stored either.
     is_held: bool,
 }
 
@@ -177,12 +177,28 @@ impl Edits {
             self.revoked.remove(&value_id(key, NO_PASSWORD));
         }
         let is_shared = shared.get(key).is_some();
-        let is_held = (reading.shares || is_shared || *key == DEFAULT_USER)
+        // Any password is better than none, and the default user must keep one.
+        let ends_open_access =
+            *key == DEFAULT_USER && admitted(last.as_deref()).contains(NO_PASSWORD);
+        let is_held = !ends_open_access
+            && (reading.shares || is_shared || *key == DEFAULT_USER)
             && admitted(given).iter().any(|it| self.is_revoked(key, it));
-        if !is_held && !(reading.shares && is_shared) {
-            self.follow(key, rules.cloned());
+        if !(reading.shares && is_shared) {
+            let held = given.filter(|_| is_held);
+            let held = held.map(|rules| self.without_revoked(key, rules, last.as_deref()));
+            self.follow(key, held.or(rules.cloned()));
         }
         self.lines.entry(key.clone()).or_default().is_held = is_held;
+    }
+
+    /// The `rules` of a line without its revoked passwords. If the default user would then have none, it keeps those of its `last` rules,
+    /// because the nodes log in to each other as that user.
+    fn without_revoked(&self, key: &Key, rules: &[u8], last: Option<&[u8]>) -> Bytes {
+        let rules = revocations::without(rules, |word| self.is_revoked(key, word));
+        let keeps_last = *key == DEFAULT_USER && passwords(Some(&rules)).next().is_none();
+        let kept = passwords(last.filter(|_| keeps_last));
+        let words = Vec::from_iter([&rules[..]].into_iter().chain(kept));
+        words.join(&b' ').into()
     }
 
     /// The node keeps a password that CONFIG SET has given it until the files are edited. `has_line` tells whether the default user has one.
@@ -365,7 +381,7 @@ impl Edits {
         self.lines.get(key).is_some_and(|line| line.digest != 0)
     }
 
-    /// The users whose lines have a revoked password, and who keep their [last rules](Edits::last_rules).
+    /// The users whose lines have a revoked password, and who must get their [last rules](Edits::last_rules) instead.
     pub fn held(&self) -> impl Iterator<Item = &Key> {
         (self.lines.iter()).filter_map(|(key, line)| line.is_held.then_some(key))
     }
@@ -379,7 +395,8 @@ impl Edits {
     /// Forgets that a line has changed, unless `differs` holds for its user and its rules.
     pub fn keep_conflicts(&mut self, differs: impl Fn(&Key, &[u8]) -> bool) {
         for (key, line) in self.lines.iter_mut().filter(|(_, line)| line.is_new) {
-            line.is_new = line.rules.as_ref().is_some_and(|rules| differs(key, rules));
+            line.is_new =
+                line.is_held || line.rules.as_ref().is_some_and(|rules| differs(key, rules));
         }
     }
 
