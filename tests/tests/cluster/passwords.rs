@@ -343,3 +343,28 @@ fn a_node_of_the_compose_file_does_not_lose_its_password_with_the_variable() {
         assert_eq!(ended.code == 0, starts, "{variable}: {}", ended.text);
     }
 }
+
+#[test]
+fn health_names_a_line_that_acl_load_does_not_apply() {
+    let launch = Preset::Cache.launch().option("aclfile", "users.acl");
+    let mut node = launch
+        .option("requirepass", "old")
+        .cluster_node(2000)
+        .settle();
+    let file = node.dir().join("users.acl");
+    std::fs::write(&file, "").unwrap();
+    node.start();
+    for line in ["CLUSTER ADDSLOTS 0", "ACL SETUSER shop on >word"] {
+        call(&node, "old", line).assert_ok();
+    }
+    std::fs::write(&file, "user shop on >other\n").unwrap();
+    for _ in 0..2 {
+        call(&node, "old", "ACL LOAD").assert_ok();
+    }
+    assert!(login(&node, "shop", "other").is_none());
+    wait_until("the finding", LONG, || {
+        call(&node, "old", "INFO health")
+            .text()
+            .contains("users.acl:1")
+    });
+}

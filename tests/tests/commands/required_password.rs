@@ -50,6 +50,14 @@ fn it_applies_in_a_file_that_config_rewrite_wrote() {
         restart_with(&mut server, |text| text.replace("\"first\"", "second"));
         assert_only(&server, "second");
 
+        must_run(
+            &mut login(&server, "second").unwrap(),
+            "ACL SETUSER default nopass +@all",
+        );
+        must_run(&mut server.client(), "CONFIG REWRITE");
+        restart_with(&mut server, |text| text);
+        assert_only(&server, "second");
+
         // The server starts with its own file, in which a later command has replaced that password.
         let mut client = login(&server, "second").unwrap();
         must_run(&mut client, "ACL SETUSER default resetpass >third");

@@ -39,8 +39,9 @@ pub(crate) fn apply(acl: &Acl, requirepass: &Secret, has_acl_file: bool) {
         )
     };
     let applies = match (user.fit(password), edits) {
-        (Fit::Agrees, _) | (_, Some([false, _])) => Some(false),
+        (Fit::Agrees, _) => Some(false),
         (Fit::Open, _) | (_, Some([true, false])) => Some(true),
+        (_, Some([false, _])) => Some(false),
         (Fit::OpenInPart, _) if is_rewritten => Some(true),
         (Fit::OpenInPart | Fit::OtherPassword, _) => None,
     };

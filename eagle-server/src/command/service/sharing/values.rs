@@ -106,7 +106,7 @@ pub(in crate::command) fn record_unshared(
 /// Puts the users and settings in force whose versions are new here. Returns whether the client `own` must be disconnected;
 /// other clients are disconnected at once.
 pub(in crate::command) fn apply_values(node: &Node, state: &mut State, own: Option<u64>) -> bool {
-    ending_clients(node, own, |end| apply_new(node, state, end))
+    ending_clients(node, own, |end| apply_new(node, state, true, end))
 }
 
 /// As [`apply_values`], after ACL LOAD has replaced all users by those of `file`.
@@ -121,7 +121,7 @@ pub(in crate::command) fn apply_loaded_users(
     ending_clients(node, Some(own), |mut end| {
         edits::note_loaded(node, state, &mut end);
         state.reapply_users();
-        apply_new(node, state, end);
+        apply_new(node, state, false, end);
     })
 }
 
@@ -143,7 +143,13 @@ fn ending_clients(
     ends_own
 }
 
-fn apply_new(node: &Node, state: &mut State, mut end: &mut dyn FnMut(&Arc<ClientInfo>)) {
+/// `are_new` is false if the values are only put in force again.
+fn apply_new(
+    node: &Node,
+    state: &mut State,
+    are_new: bool,
+    mut end: &mut dyn FnMut(&Arc<ClientInfo>),
+) {
     if !is_on(node) {
         return;
     }
@@ -165,7 +171,8 @@ fn apply_new(node: &Node, state: &mut State, mut end: &mut dyn FnMut(&Arc<Client
         let outcome = match (key.0, entry.value.as_deref()) {
             (Kind::User, _) if is_due => {
                 // The clock decides only whether health names a line, and only for a change that comes just as the node joins.
-                let is_command = state.has_agreed || entry.version.time_ms >= state.opened_ms;
+                let is_command =
+                    are_new && (state.has_agreed || entry.version.time_ms >= state.opened_ms);
                 let (edits, catalogue) = state.edits_and_catalogue();
                 let rules = edits.put_in_force(&key, catalogue, is_command).flatten();
                 apply_user(node, &key.1, rules.as_deref(), &mut end)
