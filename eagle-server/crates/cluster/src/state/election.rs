@@ -230,10 +230,12 @@ impl ClusterState {
         primary.is_failed() && primary.slot_count > 0 && is_fit && has_imports
     }
 
-    /// The other replicas of this primary that could start an election.
+    /// The other replicas of this primary that could start an election. If this replica accepts a loss, the asynchronous ones do too.
     pub(super) fn rivals(&self, primary: NodeKey) -> impl Iterator<Item = &Node> {
         let siblings = self.node(primary).replicas.iter();
-        let siblings = siblings.filter(|key| **key != self.myself && self.is_electable(**key));
+        let accepts_loss = self.accepts_loss();
+        let siblings = siblings
+            .filter(move |key| **key != self.myself && (accepts_loss || self.is_electable(**key)));
         siblings
             .map(|key| self.node(*key))
             .filter(|node| !node.flags.contains(NodeFlags::NOFAILOVER) && !node.is_failed())

@@ -159,6 +159,14 @@ fn with_no_options_a_failover_loses_no_write_and_no_wait_lasts_for_ever() {
     );
 }
 
+/// With this seed, a primary fails while neither of its two replicas is synchronous.
+#[test]
+fn asynchronous_replicas_stand_for_election_in_turn() {
+    let counts = &mut outages::Counts::new();
+    outages::automatic::run_with_missing_nodes(24_216_864_394, counts)
+        .unwrap_or_else(|trace| panic!("{trace}"));
+}
+
 /// With this seed, a replica suspects the other one, whose firewall lets no ping in. It is then elected.
 #[test]
 fn a_suspected_node_counts_again_if_only_its_own_pings_arrive() {
