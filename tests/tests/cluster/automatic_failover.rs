@@ -64,6 +64,7 @@ fn a_primary_that_is_cut_off_acknowledges_no_write() {
     }
     let mut writer = sent(&cluster.nodes[PRIMARY], &["SET", "bar", "alone"]);
     wait_state(&cluster.nodes[PRIMARY], "refusing");
+    assert_eq!(info(&cluster.nodes[PRIMARY], "cluster_state"), "fail");
     cluster.nodes[PRIMARY].kill9();
     assert!(!writer.receive().is_ok_and(|reply| reply.error().is_none()));
     for node in &cluster.nodes[1..] {
@@ -141,6 +142,26 @@ fn a_replica_that_has_missed_writes_serves_in_the_end_and_the_old_primary_saves_
         let health = cluster.nodes[PRIMARY].client().call(&["INFO", "health"]);
         health.text().contains("copy_kept")
     });
+}
+
+/// A rolling restart that waits only for `state=online`, as scripts for Redis do.
+#[test]
+fn a_primary_that_shuts_down_first_makes_its_returned_replica_synchronous() {
+    let mut cluster = cluster();
+    cluster.nodes[REPLICA].stop();
+    served(&cluster.nodes[PRIMARY], &["SET", "bar", "second"]).assert_ok();
+    cluster.nodes[REPLICA].start();
+    let mut client = cluster.nodes[PRIMARY].client();
+    wait_until("the replica to be online", LONG, || {
+        client
+            .call(&["INFO", "replication"])
+            .text()
+            .contains("state=online")
+    });
+    cluster.nodes[PRIMARY].stop();
+    let replica = &cluster.nodes[REPLICA];
+    assert_eq!(served(replica, &["GET", "bar"]).text(), "second");
+    assert!(!replica.log().contains("may lack acknowledged writes"));
 }
 
 #[test]

@@ -101,6 +101,7 @@ fn try_to_end(node: &Node, scheduled: Scheduled, request: ShutdownRequest) -> bo
     pause_writes(node);
     if waits {
         primary::catch_up(node, scheduled);
+        step_down::await_synchronous_replica(node, scheduled);
     }
     if shutdown.stands(scheduled) {
         primary::tell_lagging(node);

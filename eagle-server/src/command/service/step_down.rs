@@ -18,6 +18,9 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// How long to wait for a replica to be elected. It asks for votes after one second at most, if none is ahead of it.
 const ELECTION_MAX: Duration = Duration::from_secs(3);
 
+/// How long to wait for a replica that has all changes to become synchronous. That takes half a second, if the voters answer.
+const JOINING_MAX: Duration = Duration::from_secs(3);
+
 fn has_slots(node: &Node) -> bool {
     node.cluster.as_ref().is_some_and(|cluster| {
         let topology = cluster.topology();
@@ -65,6 +68,16 @@ pub(super) fn set_ending(node: &Node, is_ending: bool) {
     if let Some(cluster) = &node.cluster {
         cluster.gate().set_ending(is_ending);
     }
+}
+
+/// Waits until lossless failover has made a replica synchronous. A replica that has just returned would otherwise count as one that lacks
+/// writes, and the shard would wait for this node. Writes must be paused.
+pub(super) fn await_synchronous_replica(node: &Node, scheduled: Scheduled) {
+    let Some(cluster) = &node.cluster else { return };
+    wait_until(JOINING_MAX, || {
+        !cluster.act(|state, _| state.awaits_first_member())
+            || !node.process.shutdown.stands(scheduled)
+    });
 }
 
 /// Has a replica take the slots now, and not only after `cluster-node-timeout`. Writes must be paused.

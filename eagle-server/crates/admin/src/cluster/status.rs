@@ -48,8 +48,7 @@ impl Status {
         let (stopped, serving): (Vec<_>, Vec<_>) = (overview.nodes.iter())
             .filter(|node| !node.line.slots.is_empty())
             .partition(|node| is_down(node) || lacks_writes(node));
-        // Report `fail` if a lossless primary refuses requests. This needs its own check, because the nodes still report `cluster_state:ok`
-        // then.
+        // Report `fail` if a lossless primary refuses requests. The other nodes still report `cluster_state:ok` then.
         let state = match stopped.iter().any(|primary| lacks_writes(primary)) {
             true => "fail",
             false => info.text("cluster_state"),

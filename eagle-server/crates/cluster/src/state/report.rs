@@ -313,7 +313,11 @@ impl ClusterState {
             "cluster_state:{}\r\ncluster_slots_assigned:{}\r\ncluster_slots_ok:{}\r\ncluster_slots_pfail:{}\r\n\
              cluster_slots_fail:{}\r\ncluster_known_nodes:{}\r\ncluster_size:{}\r\ncluster_current_epoch:{}\r\n\
              cluster_my_epoch:{}\r\n",
-            if self.health.ok { "ok" } else { "fail" },
+            if self.health.ok && !self.refuses_requests() {
+                "ok"
+            } else {
+                "fail"
+            },
             count(|_| true),
             count(|node| !node.is_unreachable()),
             count(|node| node.flags.contains(NodeFlags::PFAIL) && !node.is_failed()),

@@ -101,6 +101,19 @@ impl ClusterState {
         })
     }
 
+    /// Whether no replica of this primary can be elected yet, but one that is connected may soon become synchronous.
+    pub fn awaits_first_member(&self) -> bool {
+        let Some(holder) = self.holder().filter(|_| self.is_lossless()) else {
+            return false;
+        };
+        let is_member = |id: &NodeId| {
+            (holder.committed.as_ref()).is_some_and(|record| record.members.contains(id))
+                && holder.replicas.get(id).is_some_and(|it| it.is_complete)
+        };
+        let linked = || self.lossless.progress.sent.iter().map(|(id, _)| id);
+        !linked().any(is_member) && linked().any(|id| !self.is_exempt(id))
+    }
+
     pub(super) fn holder(&self) -> Option<&Holder> {
         match &self.lossless.primary.phase {
             Phase::Holding(holder) => Some(holder),
