@@ -110,6 +110,41 @@ fn it_has_logins_refusals_and_changes_but_no_secret() {
 }
 
 #[test]
+fn a_password_in_the_place_of_a_name_is_left_out() {
+    let mut server = audited().option("dialect", "valkey-9.1").start();
+    let mut client = server.client();
+    must_run(&mut client, "ACL SETUSER shop");
+    must_run(&mut client, "ACL SETROLE reader");
+    send(
+        &mut client,
+        "ACL DELUSER shop sesame; ACL DELUSER sesame; ACL DELUSER default sesame; ACL DELROLE sesame reader",
+    );
+    send(
+        &mut client,
+        "REPLICAOF :sesame@localhost 0; REPLICAOF 127.0.0.1 0; REPLICAOF no one",
+    );
+    // With replies off, an error of this size is not even built.
+    client.send(&["CLIENT", "REPLY", "SKIP"]).unwrap();
+    client
+        .send(&["ACL", "SETUSER", "shop", &"sesame".repeat(20_000)])
+        .unwrap();
+    must_run(&mut client, "PING");
+    assert!(server.stop().success());
+    let found = Vec::from_iter(entries(&server).iter().map(summary));
+    assert!(!found.concat().contains("sesame"), "{found:#?}");
+    let expected = [
+        "users,default,acl|deluser,ok,shop",
+        "users,default,acl|deluser,ok,",
+        "users,default,acl|deluser,failed,",
+        "users,default,acl|delrole,ok,reader",
+        "topology,default,replicaof,ok,(redacted) 0",
+        "topology,default,replicaof,ok,127.0.0.1 0",
+        "topology,default,replicaof,ok,no one",
+    ];
+    assert_eq!(found[2..9], expected);
+}
+
+#[test]
 fn a_name_stays_text_and_a_rotated_file_is_private() {
     let server = audited().start();
     let mut client = server.client();
@@ -118,10 +153,22 @@ fn a_name_stays_text_and_a_rotated_file_is_private() {
         .expect_error();
     wait_entry(&server, "settings,default,config|set,failed,audit-logfile");
     fs::rename(path(&server), server.dir().join("audit.log.1")).unwrap();
-    let name = "a\",\"user\":\"b\\\n\u{1b}[2J\u{2028}😀";
-    client.call(&["ACL", "DELUSER", name]).assert_no_error();
-    assert_eq!(wait_entry(&server, "users")["target"], name);
-    assert!(fs::read(path(&server)).unwrap().is_ascii());
+    let name = "a\",\"user\":\"b\\\u{1b}[2J\u{7f}\u{85}\u{2028}😀";
+    let long = "n".repeat(1024);
+    for (given, shown) in [
+        (name.as_bytes().to_vec(), name.to_owned()),
+        (b"b\xff".to_vec(), "b\\xff".to_owned()),
+        (format!("{long}n").into_bytes(), format!("{long}...")),
+    ] {
+        client.call(&[&b"ACL"[..], b"SETUSER", &given]).assert_ok();
+        let entry = wait_entry(&server, &format!("users,default,acl|setuser,ok,{shown}"));
+        assert_eq!(entry["target"], shown);
+    }
+    let text = fs::read_to_string(path(&server)).unwrap();
+    assert!(text.bytes().all(|byte| matches!(byte, b' '..=b'~' | b'\n')));
+    let form = r#"^\{"time":"[-\d]{10}T[:\d]{8}\.\d{3}Z","event":"users","user":"default","address":.*,"target":".*","count":1\}$"#;
+    let form = regex::Regex::new(form).unwrap();
+    assert_eq!(text.lines().filter(|line| form.is_match(line)).count(), 3);
     assert_eq!(
         fs::metadata(path(&server)).unwrap().permissions().mode() & 0o777,
         0o600

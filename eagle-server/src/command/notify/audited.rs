@@ -1,4 +1,6 @@
 //! The commands that the audit log has, and which of their arguments it shows.
+//!
+//! Any argument may be a password in the wrong place. So the log shows only those that the server knows to be something else.
 
 use crate::audit::{self, Kind};
 use crate::command::request::Request;
@@ -6,15 +8,19 @@ use crate::command::request::context::Context;
 use crate::command::request::table::table;
 use crate::session::Origin;
 use eagle_base::config::{directive, discreet};
+use eagle_cluster::NodeId;
 use eagle_core::resp::Mark;
+use std::net::IpAddr;
 use std::sync::LazyLock;
 
 #[derive(Clone, Copy)]
 enum Shown {
-    /// All arguments before an `AUTH`.
+    /// The keywords, numbers, IP addresses and node IDs before an `AUTH`.
     Arguments,
     /// The name of a user or a role, and its rules without passwords.
     Rules,
+    /// The names that existed. Only the command knows them, so it [records its own success](Context::audit_deleted).
+    Deleted,
     /// The names of the directives that are set.
     Directives,
     /// The same after `SET` or `UNSET`.
@@ -22,16 +28,9 @@ enum Shown {
 }
 
 const AUDITED: &[(Kind, Shown, &str)] = &[
-    (
-        Kind::Users,
-        Shown::Rules,
-        "acl|setuser acl|setrole acl|deluser",
-    ),
-    (
-        Kind::Users,
-        Shown::Arguments,
-        "acl|delrole acl|load acl|save",
-    ),
+    (Kind::Users, Shown::Rules, "acl|setuser acl|setrole"),
+    (Kind::Users, Shown::Deleted, "acl|deluser acl|delrole"),
+    (Kind::Users, Shown::Arguments, "acl|load acl|save"),
     (
         Kind::Settings,
         Shown::Directives,
@@ -68,7 +67,7 @@ impl Context<'_> {
     /// Records a command that has run, if it is one for the audit log. Its reply starts at `reply_at`.
     pub(super) fn audit(&self, request: &Request<'_>, reply_at: Mark) {
         let entry = request.entry;
-        let Some((kind, shown)) = BY_ID[entry.id].filter(|_| self.origin() != Origin::File) else {
+        let Some((kind, shown)) = BY_ID[entry.id] else {
             return;
         };
         let arguments = &request.argv[entry.name_words()..];
@@ -78,7 +77,8 @@ impl Context<'_> {
         if kind != Kind::Users && arguments.first().is_some_and(only_reports) {
             return;
         }
-        let has_failed = self.out.since(reply_at).starts_with(b"-");
+        let reply = self.out.since(reply_at);
+        let has_failed = reply.starts_with(b"-");
         let target = match shown {
             Shown::Directives => directives(arguments, 2),
             // Any argument of a command that has failed may be a misplaced password.
@@ -87,13 +87,26 @@ impl Context<'_> {
                 [b"set ", &directives(&arguments[1..], 2)[..]].concat()
             }
             Shown::SharedDirectives => [b"unset ", &directives(&arguments[1..], 1)[..]].concat(),
+            // A reply over the client's limit is dropped, and may have been an error.
+            Shown::Rules if reply.is_empty() => Vec::new(),
             Shown::Rules => rules(arguments),
-            Shown::Arguments => {
-                let mut parts = arguments
-                    .split(|word| word.eq_ignore_ascii_case(b"auth") && kind == Kind::Topology);
-                parts.next().unwrap_or_default().join(&b' ')
-            }
+            Shown::Deleted => return,
+            Shown::Arguments => known_words(arguments, entry.command.docs.syntax),
         };
+        self.audit_command(kind, &entry.full_name, has_failed, &target);
+    }
+
+    /// Records that the command `action` has deleted the users or roles of these names.
+    pub(in crate::command) fn audit_deleted(&self, action: &str, names: &[&[u8]]) {
+        if audit::is_on() {
+            self.audit_command(Kind::Users, action, false, &names.join(&b' '));
+        }
+    }
+
+    fn audit_command(&self, kind: Kind, action: &str, has_failed: bool, target: &[u8]) {
+        if self.origin() == Origin::File {
+            return;
+        }
         let is_client = self.origin().is_client();
         audit::record(&audit::Entry {
             kind,
@@ -103,13 +116,13 @@ impl Context<'_> {
                 b""
             },
             address: &self.session.info.addr,
-            action: &entry.full_name,
+            action,
             outcome: match (has_failed, is_client) {
                 (true, _) => "failed",
                 (false, true) => "ok",
                 (false, false) => "replicated",
             },
-            target: &target,
+            target,
         });
     }
 }
@@ -123,6 +136,26 @@ fn directives(words: &[&[u8]], step: usize) -> Vec<u8> {
     Vec::from_iter(known.map(|it| it.name))
         .join(" ")
         .into_bytes()
+}
+
+/// The `words` before an `AUTH`. Free text among them, such as the name of a host, is hidden.
+fn known_words(words: &[&[u8]], syntax: &str) -> Vec<u8> {
+    let is_known = |word: &&str| {
+        let mut parts = syntax.split(|it: char| !it.is_ascii_alphabetic() && it != '-');
+        word.parse::<i32>().is_ok()
+            || word.parse::<IpAddr>().is_ok()
+            || NodeId::parse(word.as_bytes()).is_some()
+            || parts.any(|part| part.eq_ignore_ascii_case(word))
+    };
+    let shown = (words.iter())
+        .take_while(|word| !word.eq_ignore_ascii_case(b"auth"))
+        .map(|word| {
+            str::from_utf8(word)
+                .ok()
+                .filter(is_known)
+                .unwrap_or(discreet::HIDDEN)
+        });
+    Vec::from_iter(shown).join(" ").into_bytes()
 }
 
 fn rules(words: &[&[u8]]) -> Vec<u8> {

@@ -160,6 +160,11 @@ fn deluser(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         recorder.record(names.map(|name| (key_of(name), None)).collect())?;
     }
     let gone = cx.node.clients.acl.delete(args.rest());
+    // Before the client may lose its own user.
+    cx.audit_deleted(
+        "acl|deluser",
+        &Vec::from_iter(gone.iter().map(|user| user.name())),
+    );
     end_connections(cx, &gone);
     if recorder.is_none() {
         record_unshared(cx.node, args.rest())?;

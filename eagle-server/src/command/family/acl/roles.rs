@@ -91,7 +91,10 @@ fn delrole(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         let keys = names.iter().map(|name| key_of(&[ROLE, name].concat()));
         recorder.record(keys.map(|key| (key, None)).collect())?;
     }
+    let mut existing = names.to_vec();
+    existing.retain(|name| acl.role(name).is_some());
     let count = acl.delete_roles(names).map_err(refused)?;
+    cx.audit_deleted("acl|delrole", &existing);
     if recorder.is_none() {
         let names = names.iter().map(|name| [ROLE, name].concat());
         record_unshared(cx.node, &Vec::from_iter(names))?;
