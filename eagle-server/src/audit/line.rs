@@ -1,7 +1,10 @@
 //! An entry of the audit log, as an event and as a line of JSON.
 
 use eagle_base::log::AUDIT;
+use serde::Serialize;
+use serde_json::ser::{Formatter, Serializer};
 use std::fmt::{self, Write};
+use std::io;
 use tracing::Event;
 use tracing::field::{Field, Visit};
 
@@ -62,8 +65,8 @@ pub(crate) fn record(entry: &Entry<'_>) {
     );
 }
 
-/// The fields of an event, each escaped for JSON.
-#[derive(Clone, Default, PartialEq, Eq, Hash)]
+/// The fields of an event.
+#[derive(Clone, Default, PartialEq, Eq, Hash, Serialize)]
 pub(super) struct Line {
     pub event: String,
     pub user: String,
@@ -82,19 +85,39 @@ impl Line {
 
     /// The line that stands for `count` such events, with the present time.
     pub fn json(&self, count: u64) -> String {
-        let Line {
-            event,
-            user,
-            address,
-            action,
-            outcome,
-            target,
-        } = self;
-        let time = chrono::Utc::now().format("%Y-%m-%dT%H:%M:%S%.3fZ");
-        format!(
-            "{{\"time\":\"{time}\",\"event\":\"{event}\",\"user\":\"{user}\",\"address\":\"{address}\",\"action\":\"{action}\",\
-             \"outcome\":\"{outcome}\",\"target\":\"{target}\",\"count\":{count}}}\n"
-        )
+        #[derive(Serialize)]
+        struct Counted<'a> {
+            time: String,
+            #[serde(flatten)]
+            line: &'a Line,
+            count: u64,
+        }
+        let counted = Counted {
+            time: chrono::Utc::now().to_rfc3339_opts(chrono::SecondsFormat::Millis, true),
+            line: self,
+            count,
+        };
+        let mut json = Vec::new();
+        (counted.serialize(&mut Serializer::with_formatter(&mut json, PrintableAscii)))
+            .expect("texts and a number can be written to memory");
+        String::from_utf8(json).expect("JSON is UTF-8") + "\n"
+    }
+}
+
+/// Escapes the characters that JSON allows as they are, but that may end a line or control a terminal: all outside printable ASCII.
+struct PrintableAscii;
+
+impl Formatter for PrintableAscii {
+    fn write_string_fragment<W: io::Write + ?Sized>(
+        &mut self,
+        out: &mut W,
+        text: &str,
+    ) -> io::Result<()> {
+        text.encode_utf16()
+            .try_for_each(|unit| match u8::try_from(unit) {
+                Ok(byte @ b' '..=b'~') => out.write_all(&[byte]),
+                _ => write!(out, "\\u{unit:04x}"),
+            })
     }
 }
 
@@ -108,7 +131,7 @@ impl Visit for Line {
             "outcome" => &mut self.outcome,
             _ => &mut self.target,
         };
-        *place = escaped(value);
+        *place = text_of(value);
     }
 
     fn record_str(&mut self, field: &Field, value: &str) {
@@ -118,21 +141,11 @@ impl Visit for Line {
     fn record_debug(&mut self, _: &Field, _: &dyn fmt::Debug) {}
 }
 
-/// The inside of a JSON string, in printable ASCII, so that no name can end a line or control a terminal. A byte that is not UTF-8
-/// becomes the text `\xNN`.
-fn escaped(bytes: &[u8]) -> String {
+/// The start of `bytes`. A byte that is not UTF-8 becomes the text `\xNN`.
+fn text_of(bytes: &[u8]) -> String {
     let mut text = String::new();
     for chunk in bytes[..bytes.len().min(FIELD_BYTES_MAX)].utf8_chunks() {
-        for unit in chunk.valid().encode_utf16() {
-            let _ = match u8::try_from(unit) {
-                Ok(byte @ (b'"' | b'\\')) => write!(text, "\\{}", char::from(byte)),
-                Ok(byte @ b' '..=b'~') => text.write_char(char::from(byte)),
-                _ => write!(text, "\\u{unit:04x}"),
-            };
-        }
-        for byte in chunk.invalid() {
-            let _ = write!(text, "\\\\x{byte:02x}");
-        }
+        let _ = write!(text, "{}{}", chunk.valid(), chunk.invalid().escape_ascii());
     }
     if bytes.len() > FIELD_BYTES_MAX {
         text.push_str("...");
