@@ -1,46 +1,51 @@
-//! Closes the files to other users that an earlier release has left readable for everybody.
+//! Closes the files to other users that Redis or an earlier release has left readable for everybody.
+//!
+//! Only the first start in a directory does that, and marks the directory with an extended attribute. From then on each mode is the
+//! operator's choice. On a file system without such attributes, each start is the first.
 
 use super::{place, shm};
 use crate::command::saving;
 use eagle_base::config::Config;
-use eagle_base::whole_file::access::close_if_by_default;
-use eagle_persist::aof::AofPlace;
-use std::os::unix::ffi::OsStrExt;
-use std::path::{Path, PathBuf};
+use eagle_persist::aof::{AofPlace, Manifest};
+use rustix::fs::{XattrFlags, getxattr, setxattr};
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::Path;
 
-/// Closes the server's files, and those that it has set aside. Call it once the data are loaded, because it changes the files' ctime.
+/// Closes the files that the configuration names. Call it once the data are loaded, because it changes the files' ctime.
 pub(crate) fn close_earlier_files(config: &Config) {
+    let dir = Path::new(&config.process.dir);
+    // Servers that share a directory have different names for their snapshots.
+    let mark = format!("user.eagledb.private.{}", config.persistence.dbfilename);
+    if getxattr(dir, &mark, &mut [0_u8; 1]).is_ok() {
+        return;
+    }
+    let mut paths = vec![saving::file(config)];
+    paths.extend(place::pool_file(config).map(shm::behind_links));
+    if config.cluster.cluster_enabled {
+        paths.push(dir.join(&config.cluster.cluster_config_file));
+    }
     let log = AofPlace::of(config);
-    let nodes = Path::new(&config.process.dir).join(&config.cluster.cluster_config_file);
-    let own = [
-        place::pool_file(config).map(shm::behind_links),
-        Some(saving::file(config)),
-        Some(log.folder().to_owned()),
-        config.cluster.cluster_enabled.then_some(nodes),
-    ];
-    // Unused append-only files keep their ctime, by which a later start may judge them. Their folder is closed.
-    let logs = (config.persistence.appendonly).then(|| entries(log.folder()));
-    let paths = own.iter().flatten().flat_map(|path| named_after(path));
-    paths
-        .chain(logs.into_iter().flatten())
-        .for_each(|path| close_if_by_default(&path));
+    if let Ok(Some(manifest)) = Manifest::read(&log) {
+        paths.push(log.folder().to_owned());
+        // Unused append-only files keep their ctime, by which a later start may judge them.
+        if config.persistence.appendonly {
+            paths.push(log.manifest());
+            paths.extend(manifest.live().map(|part| log.path_of(&part.name)));
+        }
+    }
+    for path in paths {
+        close(&path);
+    }
+    let _ = setxattr(dir, &mark, b"1", XattrFlags::empty());
 }
 
-/// The file at `path`, and those beside it whose names add a dot and an ending.
-fn named_after(path: &Path) -> Vec<PathBuf> {
-    let name = |path: &Path| path.file_name().unwrap_or_default().as_bytes().to_owned();
-    let folder = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-    let (own, mut found) = (name(path), entries(folder.unwrap_or(Path::new("."))));
-    // A pool named `redis` may stand beside `redis.log`.
-    const NO_DATA: [&[u8]; 5] = [b".conf", b".log", b".pid", b".acl", b".crt"];
-    let is_own = |ending: &[u8]| {
-        ending.first().is_none_or(|first| *first == b'.') && !NO_DATA.contains(&ending)
-    };
-    found.retain(|other| name(other).strip_prefix(&own[..]).is_some_and(is_own));
-    found
-}
-
-fn entries(folder: &Path) -> Vec<PathBuf> {
-    let entries = folder.read_dir().into_iter().flatten().flatten();
-    entries.map(|entry| entry.path()).collect()
+/// Leaves links alone, because their targets may be anybody's.
+fn close(path: &Path) {
+    if let Ok(found) = path.symlink_metadata()
+        && (found.is_dir() || found.is_file() && found.nlink() == 1)
+        && found.mode() & 0o007 != 0
+    {
+        let _ = fs::set_permissions(path, Permissions::from_mode(found.mode() & 0o7770));
+    }
 }

@@ -1,7 +1,8 @@
 //! Other users of the machine cannot read the server's files, and a mode that the operator has chosen stays.
 
+use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -82,7 +83,7 @@ fn no_file_with_data_is_open_to_others() {
 
 #[test]
 fn a_chosen_mode_stays_when_a_file_is_replaced() {
-    for chosen in [0o600, 0o660, 0o604] {
+    for chosen in [0o600, 0o660, 0o644] {
         let mut server = with_usual_umask(Preset::None.launch()).start();
         for_each(&mut server.client(), 0..10, "SET # #");
         replace_files(&server);
@@ -111,23 +112,87 @@ fn a_chosen_mode_stays_when_a_file_is_replaced() {
 }
 
 #[test]
-fn a_start_closes_the_files_of_an_earlier_release() {
+fn only_the_first_start_closes_files_and_only_those_in_use() {
     let mut server = with_usual_umask(Preset::None.launch())
         .cluster_node(5000)
         .start();
     replace_files(&server);
-    let (pool, foreign) = (server.pool_path().unwrap(), server.dir().join("notes.txt"));
+    let (pool, dir) = (server.pool_path().unwrap(), server.dir().to_owned());
     assert!(server.stop().success());
-    fs::write(pool.with_added_extension("replaced-1"), "").unwrap();
-    fs::write(&foreign, "").unwrap();
-    for path in own_paths(server.dir())
-        .into_iter()
-        .filter(|it| mode(it) != 0o600)
-    {
-        let usual = if path.is_dir() { 0o755 } else { 0o644 };
-        fs::set_permissions(path, Permissions::from_mode(usual)).unwrap();
+    // An earlier release has left no mark on the directory.
+    let _ = rustix::fs::removexattr(&dir, "user.eagledb.private.dump.rdb");
+    let foreign = [
+        pool.with_added_extension("notes"),
+        dir.join("dump.rdb.sha256"),
+    ];
+    let logs = dir.join("appendonlydir");
+    let mut own = own_paths(&logs);
+    own.extend([logs, pool, dir.join("dump.rdb"), dir.join("nodes.conf")]);
+    for path in &foreign {
+        fs::write(path, "").unwrap();
     }
-    server.start();
-    assert!(server.stop().success());
-    assert_eq!(open_paths(&server), [foreign]);
+    let mut open_and_start = || {
+        for path in own.iter().chain(&foreign) {
+            let usual = if path.is_dir() { 0o755 } else { 0o644 };
+            fs::set_permissions(path, Permissions::from_mode(usual)).unwrap();
+        }
+        server.start();
+        assert!(server.stop().success());
+        BTreeSet::from_iter(open_paths(&server))
+    };
+    assert_eq!(open_and_start(), BTreeSet::from(foreign.clone()));
+    assert_eq!(
+        open_and_start(),
+        own.iter().chain(&foreign).cloned().collect()
+    );
+}
+
+#[test]
+fn the_operators_files_keep_their_owner_group_and_mode() {
+    const OWNER: u32 = 4001;
+    const GROUP: u32 = 4002;
+    let folder = tempfile::tempdir().unwrap();
+    let users = folder.path().join("users.acl");
+    fs::write(&users, "").unwrap();
+    if chown(&users, Some(OWNER), None).is_err() {
+        return eagledb_tests::skip("only root can give a file to another user");
+    }
+    let launch = Launch::eagledb().config_file(&format!("aclfile {}\n", users.display()));
+    let server = launch.start();
+    let facts = |path: &Path| {
+        path.metadata()
+            .map(|it| (it.uid(), it.gid(), mode(path)))
+            .unwrap()
+    };
+    let inode = |path: &Path| path.metadata().unwrap().ino();
+    let mut found = Vec::new();
+    for (path, command) in [
+        (server.config_path(), "CONFIG REWRITE"),
+        (users, "ACL SAVE"),
+    ] {
+        chown(&path, Some(OWNER), Some(GROUP)).unwrap();
+        fs::set_permissions(&path, Permissions::from_mode(0o460)).unwrap();
+        let before = inode(&path);
+        call(&mut server.client(), command).assert_ok();
+        assert_ne!(inode(&path), before);
+        found.push(facts(&path));
+    }
+    assert_eq!(found, [(OWNER, GROUP, 0o460); 2]);
+}
+
+#[test]
+fn a_group_that_cannot_be_kept_passes_no_rights_to_another() {
+    let without_right = ["setpriv", "--bounding-set=-chown", "--inh-caps=-chown"];
+    if !rustix::process::geteuid().is_root() {
+        return eagledb_tests::skip("only root can give a file to another group");
+    }
+    let launch = Launch::eagledb().config_file("hz 20\n");
+    let server = launch.under(&without_right).start();
+    let path = server.config_path();
+    for (given, left) in [(0o660, 0o600), (0o664, 0o644)] {
+        chown(&path, None, Some(4002)).unwrap();
+        fs::set_permissions(&path, Permissions::from_mode(given)).unwrap();
+        call(&mut server.client(), "CONFIG REWRITE").assert_ok();
+        assert_eq!(mode(&path), left);
+    }
 }

@@ -6,6 +6,7 @@ use super::selector::has_spaces;
 use super::user::{Setting, User};
 use eagle_base::config::discreet;
 use eagle_base::config::special::os_error_text;
+use eagle_base::whole_file::access::Chosen;
 use eagle_base::whole_file::{Draft, sync_folder};
 use eagle_core::text::misleading::Misleading;
 use eagle_core::text::plain::plain;
@@ -13,7 +14,6 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -279,7 +279,7 @@ fn trim<'a>(text: &'a [u8], blanks: &[u8]) -> &'a [u8] {
     &text[start..end]
 }
 
-/// Replaces the ACL file `path` by one with these lines, which lack the words `role` and `user`. The file keeps its mode.
+/// Replaces the ACL file `path` by one with these lines, which lack the words `role` and `user`. It keeps its mode, owner and group.
 pub(super) fn write_file(path: &str, roles: &[Vec<u8>], users: &[Vec<u8>]) -> io::Result<()> {
     let mut text = Vec::new();
     for (keyword, lines) in [(b"role ", roles), (b"user ", users)] {
@@ -295,11 +295,7 @@ pub(super) fn write_file(path: &str, roles: &[Vec<u8>], users: &[Vec<u8>]) -> io
     }
     let target = Path::new(path);
     let beside = PathBuf::from(format!("{path}.tmp-{}", std::process::id()));
-    let mode = target
-        .metadata()
-        .map_or(0o600, |old| old.permissions().mode() & 0o777);
-    let mut draft = Draft::create(beside, target, 0o600)?;
-    draft.set_mode(mode)?;
+    let mut draft = Draft::create_as(beside, target, 0o600, Chosen::of_any_owner(target))?;
     draft.write_all(&text)?;
     draft.replace()?;
     sync_folder(target)

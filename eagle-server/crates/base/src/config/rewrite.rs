@@ -13,7 +13,6 @@
 use std::collections::VecDeque;
 use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use eagle_core::text::split_args::split_args;
@@ -26,6 +25,7 @@ use super::kind::Line;
 use super::texts::{REVISION, Text, Texts};
 use super::topic::pool_beside;
 use super::topic::preset::{OVERRIDDEN, Preset};
+use crate::whole_file::access::Chosen;
 use crate::whole_file::{Draft, sync_folder};
 use eagle_core::text::plain::plain;
 
@@ -196,23 +196,21 @@ impl Page {
     }
 }
 
-/// Replaces the file at `path` by one with `text`, and keeps its permissions. A symbolic link stays a link.
+/// Replaces the file at `path` by one with `text`, and keeps its mode, owner and group. A symbolic link stays a link.
 fn replace_file(path: &Path, text: &[u8]) -> io::Result<()> {
-    const NEW_FILE_MODE: u32 = 0o644;
     // The next start would refuse the file.
     if text.len() as u64 > TEXT_BYTES_MAX {
         return Err(io::Error::from_raw_os_error(libc::EFBIG));
     }
     let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_path_buf());
-    let mode = fs::metadata(&target).map_or(NEW_FILE_MODE, |meta| meta.permissions().mode());
+    let chosen = Chosen::of_any_owner(&target);
     let mut name = target
         .file_name()
         .ok_or(io::ErrorKind::InvalidInput)?
         .to_owned();
     name.push(format!("-{}.tmp", std::process::id()));
-    let mut draft = Draft::create(target.with_file_name(name), &target, 0o600)?;
+    let mut draft = Draft::create_as(target.with_file_name(name), &target, 0o600, chosen)?;
     draft.write_all(text)?;
-    draft.set_mode(mode)?;
     draft.replace()?;
     sync_folder(&target)
 }
@@ -225,6 +223,7 @@ mod tests {
     use crate::whole_file::testing::{every_call_fails, folder};
     use eagledb_tests::Reference;
     use std::fs::Permissions;
+    use std::os::unix::fs::PermissionsExt;
     use std::path::PathBuf;
 
     fn read(dir: &Path, text: &str) -> Config {

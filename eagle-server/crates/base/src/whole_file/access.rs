@@ -1,9 +1,10 @@
 //! Who may read the server's files: its user, and its group if the umask allows that.
 //!
 //! The server [narrows its umask](close_to_others), so every file and folder that it creates is private. The few that other users need
-//! are [opened](open_to_others) one by one. A file that replaces another one [takes its mode](Chosen), if the operator has chosen that.
+//! are [opened](open_to_others) one by one. A file that replaces another one [takes its mode, owner and group](Chosen).
 
 use rustix::fs::Mode;
+use rustix::process::geteuid;
 use std::fs::{self, File, Metadata, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
@@ -36,62 +37,55 @@ pub fn open_to_others(path: &Path, mode: u32) {
     }
 }
 
-/// Whether a usual umask (022, 002 or 000) gives this mode. Nobody has chosen such a mode: earlier releases have left it.
-fn is_by_default(found: &Metadata) -> bool {
-    let all = if found.is_dir() { 0o777 } else { 0o666 };
-    [0o022, 0o002, 0]
-        .map(|umask| all & !umask)
-        .contains(&(found.mode() & 0o777))
-}
-
-/// Closes a file or folder to others, unless its mode was chosen. Leaves links alone, because their targets may be anybody's.
-pub fn close_if_by_default(path: &Path) {
-    if let Ok(found) = path.symlink_metadata()
-        && (found.is_dir() || found.is_file() && found.nlink() == 1)
-        && is_by_default(&found)
-    {
-        let _ = fs::set_permissions(path, Permissions::from_mode(found.mode() & 0o7770));
-    }
-}
-
-/// What the operator may have chosen for a file, and what its successor keeps.
+/// The mode, the owner and the group of a file, which its successor keeps.
 #[derive(Clone, Copy, Debug)]
 pub struct Chosen {
-    mode: Option<u32>,
+    mode: u32,
+    owner: u32,
     group: u32,
 }
 
 impl Chosen {
-    /// `None` if there is no such file, or if it is another user's, such as a snapshot that was copied into place.
+    /// For a file with data. `None` if there is no such file, or if it is another user's, such as a snapshot that was copied into place.
     pub fn of(path: &Path) -> Option<Chosen> {
-        let is_own = |found: &Metadata| {
-            found.is_file() && found.uid() == rustix::process::geteuid().as_raw()
-        };
-        let found = path.metadata().ok().filter(is_own)?;
+        let own = Chosen::of_any_owner(path).filter(|it| it.owner == geteuid().as_raw())?;
+        // The server must be able to open its files again.
+        let mode = own.mode | 0o600;
+        Some(Chosen { mode, ..own })
+    }
+
+    /// For a file that the operator writes too, such as the configuration.
+    pub fn of_any_owner(path: &Path) -> Option<Chosen> {
+        let found = path.metadata().ok().filter(Metadata::is_file)?;
         Some(Chosen {
-            // The server must be able to open its files again.
-            mode: (!is_by_default(&found)).then_some(found.mode() & 0o777 | 0o600),
+            mode: found.mode() & 0o777,
+            owner: found.uid(),
             group: found.gid(),
         })
     }
 
     /// The mode to create the successor with, so that nobody opens it who should not.
     pub fn first_mode(chosen: Option<Chosen>, usual: u32) -> u32 {
-        chosen.and_then(|it| it.mode).map_or(usual, |_| 0o600)
+        chosen.map_or(usual, |_| 0o600)
     }
 
-    /// Gives a file this mode and group, as far as the file system and the user's groups allow.
+    /// Gives a file this mode, owner and group, as far as the file system and the user's rights allow.
     pub fn apply(self, file: &File) {
         let Ok(found) = file.metadata() else {
             return;
         };
         let has_group = found.gid() == self.group || fchown(file, None, Some(self.group)).is_ok();
-        // Another group must not get the rights of the chosen one.
-        let mode = self
-            .mode
-            .map(|mode| if has_group { mode } else { mode & !0o070 });
-        if let Some(mode) = mode.filter(|mode| *mode != found.mode() & 0o777) {
+        // Another group gets no right that other users lack.
+        let mode = match has_group {
+            true => self.mode,
+            false => self.mode & (!0o070 | self.mode << 3),
+        };
+        if mode != found.mode() & 0o777 {
             let _ = file.set_permissions(Permissions::from_mode(mode));
+        }
+        // The owner comes last, because only an owner may change the rest.
+        if found.uid() != self.owner {
+            let _ = fchown(file, Some(self.owner), None);
         }
     }
 }

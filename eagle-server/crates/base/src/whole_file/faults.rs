@@ -7,7 +7,6 @@ use std::io;
 pub enum Call {
     Create,
     Write,
-    Mode,
     Sync,
     Rename,
     SyncFolder,

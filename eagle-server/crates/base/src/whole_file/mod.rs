@@ -26,9 +26,9 @@ pub mod superseded;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
-use std::fs::{File, OpenOptions, Permissions};
+use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use access::Chosen;
@@ -57,7 +57,7 @@ impl Draft {
         Draft::create_as(path, target, mode, chosen)
     }
 
-    /// Like [`Draft::create`], for the successor of a file that has another name than `target`.
+    /// Like [`Draft::create`], but the caller says what the draft keeps.
     pub fn create_as(
         path: PathBuf,
         target: &Path,
@@ -87,12 +87,6 @@ impl Draft {
     /// The file of the draft.
     pub fn file(&self) -> &File {
         &self.file
-    }
-
-    /// Sets exactly this mode.
-    pub fn set_mode(&self, mode: u32) -> io::Result<()> {
-        faults::pass(Call::Mode)?;
-        self.file.set_permissions(Permissions::from_mode(mode))
     }
 
     /// Syncs the draft and renames it over the target.
