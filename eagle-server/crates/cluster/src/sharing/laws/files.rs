@@ -1,6 +1,8 @@
 //! A revoked login does not return, in any order of commands, edits, restarts, lost files, partitions and clock steps.
 //!
 //! Users have few passwords, which files and commands give again and again. The model knows which revocations each command has seen.
+//! It checks the rules of "Precedence" in `sharing.md`. Of the fifth it checks only that a start publishes nothing: the server decides
+//! when a node has heard from the cluster.
 
 use crate::NodeId;
 use crate::sharing::edits::{DEFAULT_USER, Edits, PASSWORD, Reading, Values, password_rule};
@@ -263,6 +265,62 @@ impl World {
         assert!(self.nodes.iter().all(|it| it.admits(&key(name)).is_empty()));
     }
 
+    /// Gives the line of a shared user other rules that leave it enabled. That changes the user nowhere, and the line is named.
+    fn edit_user(&mut self, at: usize, name: &str, file: usize, rules: &str) {
+        self.settle();
+        let (user, head, node) = (key(name), format!("user {name} "), &mut self.nodes[at]);
+        let line = format!("{head}{rules}");
+        if node.catalogue.get(&user).is_none() || node.files[file].lines().any(|it| it == line) {
+            return;
+        }
+        let before = node.values.get(&user).cloned();
+        node.files[file] = with_line(&node.files[file], &head, Some(line));
+        self.restart(at);
+        let node = &self.nodes[at];
+        assert_eq!(node.values.get(&user), before.as_ref());
+        assert!(node.edits.new_lines().any(|(it, _)| *it == user));
+        self.settle();
+        assert!(
+            self.nodes
+                .iter()
+                .all(|it| it.values.get(&user) == before.as_ref())
+        );
+    }
+
+    /// Edits a shared setting in the file of one node. That applies only there, until a command at the node `other` shares a later value.
+    fn edit_setting(&mut self, at: usize, other: usize) {
+        const SETTING: Key = (Kind::Setting, Bytes::from_static(b"maxclients"));
+        let share = |world: &mut World| {
+            world.settle();
+            let number = world.number();
+            world.nodes[other].commit(
+                vec![(SETTING, Some(number.to_string().into()))],
+                true,
+                number,
+            );
+            world.settle();
+        };
+        let overriding = |world: &World| {
+            let overrides = |node: &Node| {
+                node.edits
+                    .overrides(&SETTING, node.catalogue.get(&SETTING).unwrap().version)
+            };
+            Vec::from_iter((0..world.nodes.len()).filter(|at| overrides(&world.nodes[*at])))
+        };
+        share(self);
+        let line = format!("maxclients {}", self.number());
+        self.nodes[at].files[MAIN] =
+            with_line(&self.nodes[at].files[MAIN], "maxclients", Some(line));
+        // The second start finds the line unchanged.
+        for _ in 0..2 {
+            self.restart(at);
+            self.settle();
+            assert_eq!(overriding(self), [at]);
+        }
+        share(self);
+        assert_eq!(overriding(self), [0; 0]);
+    }
+
     fn set_password(&mut self, at: usize, by_command: bool) {
         let word = Bytes::from(format!("word{}", self.number()));
         let node = &mut self.nodes[at];
@@ -286,7 +344,7 @@ impl World {
     fn step(&mut self) {
         let [at, other] = [(); 2].map(|()| self.random.random_range(0..self.nodes.len()));
         let (name, file) = *USERS.choose(&mut self.random).unwrap();
-        let (choice, rules) = (self.random.random_range(0..17), self.some_rules());
+        let (choice, rules) = (self.random.random_range(0..19), self.some_rules());
         (self.steps).push(format!("step {choice} at {at}: {other}, {name}, {rules:?}"));
         let is_running = self.nodes[at].is_running;
         match choice {
@@ -319,8 +377,17 @@ impl World {
                     (node.edits, node.former_passwords) = Default::default();
                 }
                 self.restart(at);
+                // A lost file is no edit, so the node has nothing to publish later either.
+                assert!(
+                    self.nodes[at]
+                        .edits
+                        .withdrawals(&self.nodes[other].catalogue)
+                        .is_none()
+                );
             }
             15 => self.nodes[at].is_running = false,
+            16 if let Some(rules) = &rules => self.edit_user(at, name, file, rules),
+            17 => self.edit_setting(at, other),
             _ => self.restart(at),
         }
         self.check();
