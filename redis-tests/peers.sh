@@ -3,13 +3,14 @@
 # Fetches the reference servers and their test suites into redis-tests/.work (git-ignored), and prints the directory. It installs
 # nothing, and needs no root. README.md says where each comes from.
 #
-# usage: redis-tests/peers.sh [--SERIES | --suite SERIES | --tcl | --phpredis | --seaweedfs | --cargo-deny]
+# usage: redis-tests/peers.sh [--SERIES | --suite SERIES | --tcl | --phpredis | --seaweedfs | --helm | --compose | --cargo-deny]
 #   --SERIES   the server and the tools of redis-7.0, redis-8.0, redis-8.8 or valkey-9.1, in any patch release.
 #              Without an option, those of redis-8.0 and valkey-9.1
 #   --suite    the source tree with the test suite
 #   --tcl      Tcl 8.6 with TLS; the directory is empty if the machine has that
 #   --phpredis PHP with that client library in `bin`, and its tests in `source`
 #   --seaweedfs  an S3 store, for the tests of buckets
+#   --helm, --compose  Helm and Docker Compose, which render the files in docker/ for their tests
 #   --cargo-deny  the checker of dependencies
 #   PEERS_RELEASES  the distribution's releases to look in, in place of the usual ones
 #
@@ -143,6 +144,8 @@ case ${1:-} in
   --tcl) directory=$(fetched tcl 8.6)/bin ;;
   --phpredis) directory=$(fetched phpredis 5) ;;
   --seaweedfs) directory=$(fetched conda seaweedfs=4.18)/bin ;;
+  --helm) directory=$(fetched conda kubernetes-helm=4.2)/bin ;;
+  --compose) directory=$(fetched conda docker-compose=5.5)/bin ;;
   --cargo-deny) directory=$(fetched conda cargo-deny=0.19)/bin ;;
   '')
     directory=$work/fetched/later/bin

@@ -107,7 +107,7 @@ fetch() {
   ! is_wanted integration || options+=(--redis-8.0 --redis-8.8 --valkey-9.1)
   if [[ $set == all ]]; then
     ! is_wanted redis || options+=('--suite '{redis-8.0,redis-8.8,valkey-9.1})
-    ! is_wanted integration || options+=(--seaweedfs)
+    ! is_wanted integration || options+=(--seaweedfs --helm --compose)
     ! is_wanted dependencies || options+=(--cargo-deny)
   fi
   for option in "${options[@]}"; do

@@ -51,8 +51,8 @@ if (($# == 0)); then
   needs chromium=chromium
   python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)
   command -v micromamba >/dev/null ||
-    echo "micromamba is not on the PATH, and this script does not install it. It fetches Redis 8.8, SeaweedFS and cargo-deny from" \
-      "conda-forge. Without it, the checks that need those are skipped, or fail with CI=true." >&2
+    echo "micromamba is not on the PATH, and this script does not install it. It fetches Redis 8.8, SeaweedFS, Helm, Compose and" \
+      "cargo-deny from conda-forge. Without it, the checks that need those are skipped, or fail with CI=true." >&2
 fi
 ((${#missing[@]})) || exit 0
 

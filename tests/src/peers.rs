@@ -62,7 +62,7 @@ impl Peer {
 }
 
 /// Runs `peers.sh`, which prints the folder of the programs.
-pub(crate) fn fetch(option: &str) -> Option<PathBuf> {
+pub fn fetch(option: &str) -> Option<PathBuf> {
     let script = input("redis-tests/peers.sh");
     let output = Command::new(script).arg(option).output().ok()?;
     eprint!("{}", String::from_utf8_lossy(&output.stderr));

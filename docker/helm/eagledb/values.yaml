@@ -18,7 +18,7 @@ sentinelPort: false
 sentinelPasswordSecret: ""
 
 # Choose durable or cache for a new installation. Empty keeps the defaults of earlier releases of the chart. The chart manages the
-# passwords itself, so a preset derives no bus secret and shares no users.
+# passwords itself, so a preset shares no users.
 preset: ""
 
 # The server that replies follow, such as valkey-9.1. Empty is redis-8.8 with a preset, and otherwise redis-7.0.
@@ -34,7 +34,7 @@ passwordSecret: ""
 previousPasswordSecret: ""
 
 # A Secret whose key `bus` is the secret of the cluster bus, of 16 bytes or more. Without it, the nodes derive one from the password.
-# With a preset, or without a password, they do not, and whoever reaches a pod can join the cluster.
+# Without both, whoever reaches a pod can join the cluster.
 busSecret: ""
 
 tls:

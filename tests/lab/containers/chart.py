@@ -38,7 +38,7 @@ class Release:
         try:
             self.upgrade(values)
         except ChildProcessError:
-            assert cause in max(Path().glob("db-prepare-*.log"), key=lambda log: log.stat().st_mtime).read_text()
+            assert cause in max(Path().glob("db-inspect-*.log"), key=lambda log: log.stat().st_mtime).read_text()
             assert self.kubelet.nodes() == before
         else:
             raise AssertionError(f"{values} was accepted")
@@ -207,6 +207,17 @@ def upgrade(kubelet: Kubelet) -> Release:
     return db
 
 
+def preset(kubelet: Kubelet) -> Release:
+    db = Release(kubelet, {"image": "old", "passwordSecret": "first", "preset": "durable"}, "old-chart")
+    assert db.setting("cluster-bus-secret") == {""}
+    with db.step("the upgrade from 1fe4b59 closes the bus", 10):
+        db.upgrade("image=new")
+        assert "" not in db.setting("cluster-bus-secret")
+        db.check_shape(3, 1)
+    assert "db-upgrade" not in [it["metadata"]["name"] for it in db.api.call("GET", "configmaps")["items"]]
+    return db
+
+
 def cache(kubelet: Kubelet) -> Release:
     db = Release(kubelet, {"cache": True, "extraArgs": ["--maxmemory", 2000000000]})
     assert db.setting("cluster-lossless") == db.setting("appendonly") == {"no"}
@@ -290,7 +301,7 @@ def archive(kubelet: Kubelet) -> Release:
 
 
 def main() -> None:
-    parts = {part.__name__: part for part in (secrets, scaling, failures, upgrade, cache, sentinel, archive)}
+    parts = {part.__name__: part for part in (secrets, scaling, failures, upgrade, preset, cache, sentinel, archive)}
     run("helm lint --strict chart --set serviceMonitor.enabled=true")
     kubelet = Kubelet()
     make_secrets()

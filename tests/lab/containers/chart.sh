@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the Helm chart under Kubernetes' API server and controllers, with a stand-in for the kubelet.
 #
-# usage: tests/lab/containers/chart.sh SERVER OLD_SERVER [secrets|scaling|failures|upgrade|cache|sentinel|archive]...
+# usage: tests/lab/containers/chart.sh SERVER OLD_SERVER [secrets|scaling|failures|upgrade|preset|cache|sentinel|archive]...
 #
 # OLD_SERVER is the binary of 1fe4b59, which tests/lab/upgrade/build.sh builds. It needs root, iproute2, openssl and redis-cli.
 # Without kube-apiserver, it installs Kubernetes, etcd and helm from conda-forge with micromamba. After a failure, the logs stay.

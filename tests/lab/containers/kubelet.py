@@ -101,7 +101,8 @@ class Pod:
             case {"secretKeyRef": source}:
                 return self.secret(source["name"])[source["key"]]
             case {"configMapKeyRef": source}:
-                data = self.api.call("GET", f"configmaps/{source['name']}")["data"]
+                maps = self.api.call("GET", "configmaps")["items"]
+                data = next((it["data"] for it in maps if it["metadata"]["name"] == source["name"]), dict[str, str]())
                 return data.get(source["key"], "") if source.get("optional") else data[source["key"]]
             case {"fieldRef": source}:
                 return {"metadata.name": self.name, "status.podIP": self.address, "spec.nodeName": self.machine}[source["fieldPath"]]

@@ -15,6 +15,7 @@ mod clock_steps;
 mod closed_bus;
 mod cluster_later;
 mod cluster_replicas;
+mod containers;
 mod cross_slot;
 mod differential_cluster;
 mod empty_slots;

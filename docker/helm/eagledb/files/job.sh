@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # The chart's jobs. Each compares the running nodes with the values in its environment, so it can be run again after any failure.
 #
-#   prepare   before an upgrade: gives the nodes the new secrets, and drains the pods that will be deleted
+#   inspect   before an upgrade: fails if the cluster is not fit for it, and changes nothing
+#   prepare   after that: gives the nodes the new secrets, and drains the pods that will be deleted
 #   reshape   after an upgrade: makes shards of the new pods
 #   witness   after the installation for clients of Sentinel: adds the witness
 #   check     helm test
@@ -164,6 +165,19 @@ change_bus_secret() {
   done
 }
 
+# With a preset, a pod requires the secret that it derives from the password as soon as it starts. So pods that run without a bus secret
+# get the same one first.
+close_open_bus() {
+  local pod
+  for pod in "${running[@]}"; do
+    # Without that requirement, an earlier job has not finished.
+    if [[ -z $(setting "$pod" cluster-bus-secret) || $(setting "$pod" cluster-bus-secret-required) == no ]]; then
+      BUS_SECRET=$(hash_of "eagledb bus $password") change_bus_secret
+      return
+    fi
+  done
+}
+
 # Whether each shard has its replicas, and no command has left its work unfinished.
 has_shape() {
   local nodes lease primary
@@ -227,13 +241,15 @@ case $1 in
     wait_for 3600 is_up
     exec eagledb "${@:2}" --host "$NAME-0.$DOMAIN" --port 6379 "${tls[@]}"
     ;;
-  prepare)
+  inspect | prepare)
     # Some deployment tools run this job before the installation too. Then DNS works, and knows no pod.
     if ! getent hosts "$DOMAIN" >/dev/null && getent hosts "kubernetes.default.${DOMAIN#*.*.}" >/dev/null && ! log_in 0; then
       exit 0
     fi
     wait_for 60 may_upgrade
     [[ -z ${MAXMEMORY:-} ]] || check_memory
+    [[ $1 == prepare ]] || exit 0
+    [[ -z ${PRESET:-} || -z $password || -n ${BUS_SECRET:-} ]] || close_open_bus
     # In this order, a node never starts to derive a bus secret that is about to be replaced.
     [[ -z ${BUS_SECRET:-} ]] || change_bus_secret
     [[ -z $password ]] || change_password

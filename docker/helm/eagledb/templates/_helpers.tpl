@@ -77,7 +77,7 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- $args = concat $args (list "--cluster-announce-ip" "$(POD_IP)" "--cluster-announce-hostname" $host) -}}
 {{- $args = concat $args (list "--availability-zone" "$(ZONE)" "--shutdown-on-sigterm" "failover") -}}
 {{- if .Values.preset -}}
-{{- $args = concat $args (list "--preset" .Values.preset "--cluster-bus-secret" "" "--cluster-sharing" "no") -}}
+{{- $args = concat $args (list "--preset" .Values.preset "--cluster-sharing" "no") -}}
 {{- else if .Values.cache -}}
 {{- $args = concat $args (list "--cluster-replica-validity-factor" "0" "--maxmemory-policy" "allkeys-lru") -}}
 {{- else -}}
@@ -160,6 +160,12 @@ securityContext: {{ toJson . }}
 {{- else }}
 securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
 {{- end }}
+{{- end -}}
+
+{{/* The names of the Secrets that a starting container may use. */}}
+{{- define "eagledb.secretNames" -}}
+passwords: {{ list .Values.passwordSecret .Values.previousPasswordSecret | compact | join " " | quote }}
+bus: {{ .Values.busSecret | default "" | quote }}
 {{- end -}}
 
 {{- define "eagledb.secrets" -}}

@@ -13,6 +13,4 @@ data:
     {{- range until (include "eagledb.dataPods" . | int) }}
     {{ include "eagledb.name" $ }}-{{ . }}.{{ include "eagledb.domain" $ }}
     {{- end }}
-  # The names of the Secrets that a starting container may use.
-  passwords: {{ list .Values.passwordSecret .Values.previousPasswordSecret | compact | join " " | quote }}
-  bus: {{ .Values.busSecret | default "" | quote }}
+  {{- include "eagledb.secretNames" . | nindent 2 }}

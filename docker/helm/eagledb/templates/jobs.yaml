@@ -1,5 +1,5 @@
 {{- if not (include "eagledb.hasOwnAccess" .) }}
-{{- $tasks := dict "prepare" "pre-upgrade,pre-rollback" "reshape" "post-upgrade,post-rollback" "check" "test" }}
+{{- $tasks := dict "inspect" "pre-upgrade,pre-rollback" "prepare" "pre-upgrade,pre-rollback" "reshape" "post-upgrade,post-rollback" "check" "test" }}
 {{- /* No hook: `helm install --wait` would run it only once the witness is ready, which needs this job. */}}
 {{- if and .Values.sentinel .Release.IsInstall }}
 {{- $_ := set $tasks "witness" "" }}
@@ -14,6 +14,7 @@ metadata:
   {{- with $hooks }}
   annotations:
     helm.sh/hook: {{ . }}
+    helm.sh/hook-weight: {{ eq $task "inspect" | ternary "-2" "0" | quote }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
   {{- end }}
 spec:
@@ -36,6 +37,9 @@ spec:
             {{- with $.Values.sentinel }}
             - {name: SENTINEL, value: {{ . | quote }}}
             {{- end }}
+            {{- with $.Values.preset }}
+            - {name: PRESET, value: {{ . | quote }}}
+            {{- end }}
             {{- if eq "durable" ($.Values.preset | default (empty $.Values.cache | ternary "durable" "cache")) }}
             - {name: MAXMEMORY, value: {{ include "eagledb.maxmemory" $ | quote }}}
             {{- end }}
@@ -45,5 +49,23 @@ spec:
           volumeMounts:
             - {name: tls, mountPath: /run/tls, readOnly: true}
           {{- end }}
+{{- end }}
+{{- /*
+Helm applies the new values only after the job `prepare` has changed the secrets. So this ConfigMap tells a starting container of them
+earlier: after the job `inspect` has accepted the upgrade. Helm deletes a hook only within its own phase, so a second hook of the same name
+removes the first one after the upgrade.
+*/}}
+{{- range list "post-upgrade,post-rollback,post-delete" "pre-upgrade,pre-rollback" }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "eagledb.name" $ }}-upgrade
+  labels: {{- include "eagledb.labels" $ | nindent 4 }}
+  annotations:
+    helm.sh/hook: {{ . }}
+    helm.sh/hook-weight: "-1"
+    helm.sh/hook-delete-policy: before-hook-creation{{ if hasPrefix "post" . }},hook-succeeded{{ end }}
+data: {{- include "eagledb.secretNames" $ | nindent 2 }}
 {{- end }}
 {{- end }}

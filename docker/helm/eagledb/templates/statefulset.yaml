@@ -69,6 +69,9 @@ spec:
             - {name: OWN_BUS, value: {{ .Values.busSecret | default "" | quote }}}
             - {name: VALID_PASSWORDS, valueFrom: {configMapKeyRef: {name: {{ include "eagledb.name" . }}-form, key: passwords, optional: true}}}
             - {name: VALID_BUS, valueFrom: {configMapKeyRef: {name: {{ include "eagledb.name" . }}-form, key: bus, optional: true}}}
+            {{- $upgrade := print (include "eagledb.name" .) "-upgrade" }}
+            - {name: NEXT_PASSWORDS, valueFrom: {configMapKeyRef: {name: {{ $upgrade }}, key: passwords, optional: true}}}
+            - {name: NEXT_BUS, valueFrom: {configMapKeyRef: {name: {{ $upgrade }}, key: bus, optional: true}}}
             {{- include "eagledb.secrets" . | nindent 12 }}
             {{- with .Values.sentinelPasswordSecret }}
             - {name: SENTINEL_PASSWORD, valueFrom: {secretKeyRef: {name: {{ . | quote }}, key: password}}}
