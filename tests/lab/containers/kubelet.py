@@ -136,7 +136,7 @@ class Pod:
                 data.mkdir(parents=True, exist_ok=True)
                 shutil.chown(data, user)
         values["PATH"] = f"{Path('images', self.container['image']).resolve()}:/usr/sbin:/usr/bin"
-        values["EAGLEDB_DEFAULTS"] = "protected-mode private"
+        values["EAGLEDB_DEFAULTS"] = "protected-mode " + ("no" if self.container["image"] == "old" else "private")
         script = f'mount --bind {own}/run /run && exec setpriv --reuid {user} --regid {user} --clear-groups docker-entrypoint.sh "$@"'
         with open(f"{self.name}.log", "a") as log:
             line = ["ip", "netns", "exec", self.net, "sh", "-c", script, "sh", *words]

@@ -38,6 +38,9 @@ fn a_pod_does_not_return_with_retired_secrets() {
         "OWN_PASSWORD=,VALID_PASSWORDS=b",
         "OWN_BUS=x,VALID_BUS=y",
         "VALID_BUS=y",
+        "VALID_PASSWORDS=b,NEXT_PASSWORDS=c",
+        "OWN_PASSWORD=,NEXT_PASSWORDS=b",
+        "OWN_BUS=x,VALID_BUS=x,NEXT_BUS=y",
     ] {
         assert!(start(retired).failure().contains("retired"), "{retired}");
     }
@@ -128,6 +131,10 @@ fn the_job_changes_the_secrets_of_a_cluster_that_has_only_a_password() {
         &["REDISCLI_AUTH=new", "BUS_SECRET=a-secret-of-sixteen-bytes"],
     );
     assert!(nodes.iter().all(|it| login(it, "default", "old").is_none()));
+    for node in &nodes {
+        let reply = call(node, "new", "CONFIG GET cluster-bus-secret");
+        assert_eq!(reply.items()[1].text(), "a-secret-of-sixteen-bytes");
+    }
     nodes[2].unset_option(BOTH);
     nodes[2].set_option("cluster-bus-secret", "a-secret-of-sixteen-bytes");
     restart(&mut nodes[2]);

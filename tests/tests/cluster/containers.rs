@@ -473,6 +473,22 @@ fn an_upgrade_closes_an_open_bus_and_keeps_the_cluster_whole() {
 }
 
 #[test]
+fn a_first_password_closes_the_bus_and_no_pod_returns_without_it() {
+    let Some(mut release) = Release::install("chart-first-", "preset=durable") else {
+        return;
+    };
+    let password = secret("a");
+    // Without a password, the default user accepts any.
+    release.site.wait_ready(&password);
+    let objects = release.render("preset=durable,passwordSecret=a");
+    release.run_hooks(&objects, "pre-upgrade").unwrap();
+    assert!(!release.crash(2), "the pod has returned without a password");
+    release.finish_upgrade(&objects, &password);
+    release.site.wait_secret_settled();
+    release.site.check_closed(&password);
+}
+
+#[test]
 fn a_pod_that_crashes_before_helm_applies_the_values_admits_no_retired_secret() {
     let Some(mut release) = Release::install(
         "chart-crash-",

@@ -303,6 +303,22 @@ fn a_node_that_has_not_heard_from_the_cluster_publishes_no_line() {
 }
 
 #[test]
+fn a_removed_line_waits_for_the_cluster_when_the_shared_values_are_lost() {
+    let mut nodes = shard(Preset::Durable.launch(), TEMPLATE, "old");
+    call(&nodes[0], "old", "ACL SETUSER leaver >shared").assert_ok();
+    wait_logins(&nodes, "leaver", "shared", true);
+    nodes.iter_mut().for_each(Server::kill9);
+    fs::remove_file(nodes[2].dir().join("nodes.conf.shared")).unwrap();
+    write(&nodes[2], "requirepass old\n");
+    nodes[2].start();
+    // The node has run alone for as long as it makes its first clients wait.
+    call(&nodes[2], "old", "ACL WHOAMI").assert_no_error();
+    nodes[..2].iter_mut().for_each(Server::start);
+    wait_well(&nodes, "old");
+    wait_logins(&nodes, "leaver", "shared", false);
+}
+
+#[test]
 fn a_lone_node_without_a_password_is_reported_and_its_deletions_last() {
     let mut nodes = shard(Preset::Durable.launch(), "requirepass old\n", "old");
     call(&nodes[0], "old", "ACL SETUSER shop on >word").assert_ok();

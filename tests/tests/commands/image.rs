@@ -94,6 +94,21 @@ fn the_client_of_valkey_takes_its_password() {
     assert_eq!(tool::run("env", &line, "", LIMIT).success(), "PONG\n");
 }
 
+#[test]
+fn the_usual_umask_is_narrowed_and_a_chosen_one_stays() {
+    let image = Image::new();
+    let (server, entry) = (
+        image.add("redis-server", "umask"),
+        input("docker/entrypoint.sh"),
+    );
+    let path = format!("PATH={}:/usr/bin:/bin", image.programs.path().display());
+    for (given, used) in [("0022", "0077\n"), ("0002", "0002\n")] {
+        let start = format!("umask {given} && exec \"$0\" \"$1\"");
+        let line = [&path, "sh", "-c", &start, entry.to_str().unwrap(), &server];
+        assert_eq!(tool::run("env", &line, "", LIMIT).success(), used);
+    }
+}
+
 /// Stand-ins for `setpriv` and `find` play the capabilities, so that the test needs no root.
 #[test]
 fn root_becomes_the_servers_user_as_far_as_it_may() {
@@ -149,7 +164,8 @@ fn start_with_closed_file(variable: &str, chown: &str) -> String {
 
 #[test]
 fn roots_configuration_is_read_and_the_variables_of_redis_are_honoured() {
-    let gives = "touch \"$3.given\"";
+    // It refuses to follow a link, whose target may be any file of root.
+    let gives = "[ $1 = --no-dereference ] && touch \"$3.given\"";
     for (variable, chown, start) in [
         (
             "A=",
