@@ -65,7 +65,8 @@ impl Site {
 
     /// The command line that runs a container. `ip netns exec` gives it mounts of its own.
     fn line(&self, host: usize, container: &Container) -> Vec<String> {
-        const ENTER: &str = "for name in hosts nsswitch.conf; do mount --bind \"$0/../$name\" /etc/$name || exit; done; cd \"$0\" && exec \"$@\"";
+        const ENTER: &str = "for name in hosts nsswitch.conf; do mount --bind \"$0/../$name\" /etc/$name || exit; done; \
+                             cd \"$0\" && exec \"$@\"";
         fs::create_dir_all(self.volume(host)).unwrap();
         let volume = self.volume(host).display().to_string();
         let path = format!("PATH={volume}/../bin:{}", std::env::var("PATH").unwrap());
