@@ -46,6 +46,13 @@ impl Disk {
         Disk::mount_again(below)
     }
 
+    /// The same without a journal, so that it goes on working if the end of its device fails.
+    pub fn mount_ext4_without_journal(below: &Disk, bytes: u64) -> Option<Disk> {
+        let format = "mkfs.ext4 -q -b 4096 -O ^has_journal -E lazy_itable_init=0,nodiscard";
+        make_image(&below.path(IMAGE), bytes, format)?;
+        Disk::mount_again(below)
+    }
+
     /// The same, but its journal and other metadata have their space on `below`, so that only the data of files are lost, and the
     /// file system does not turn read-only. It must fit on `below` at first.
     pub fn mount_ext4_with_safe_metadata(below: &Disk, bytes: u64) -> Option<Disk> {

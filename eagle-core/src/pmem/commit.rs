@@ -97,12 +97,13 @@ impl Tx<'_> {
         self.lane.names_logged = savepoint.names_logged;
     }
 
-    /// Makes the transaction permanent. Cannot fail.
+    /// Makes the transaction permanent. Cannot fail, but is unwound if it may have read an [unreadable](super::unreadable) page.
     pub fn commit(mut self) {
+        self.mark.confirm();
         self.commit_in_place();
     }
 
-    /// Like [`Tx::commit`], and leaves an empty transaction.
+    /// Like [`Tx::commit`], and leaves an empty transaction. The caller confirms its own mark.
     pub(crate) fn commit_in_place(&mut self) {
         let medium = self.medium();
         if self.publish.is_some_and(|word| !self.decides(word)) {

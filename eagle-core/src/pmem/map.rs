@@ -10,6 +10,7 @@
 //! are discarded.
 
 mod cache;
+mod cover;
 mod private;
 mod wipe;
 mod write_back;
@@ -353,7 +354,7 @@ impl Mapping {
         } else {
             MapFlags::SHARED | MapFlags::FIXED
         };
-        // SAFETY: MAP_FIXED replaces only a part of our own reservation that nobody accesses.
+        // SAFETY: MAP_FIXED replaces only a part of our own reservation that nobody accesses, or a cover.
         unsafe {
             mm::mmap(
                 address,

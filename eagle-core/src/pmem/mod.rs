@@ -87,6 +87,7 @@ pub(crate) mod tests_alone;
 #[cfg(test)]
 mod trim_tests;
 mod tx;
+mod unreadable;
 
 pub use alloc::{SparseSlab, Sparsest};
 pub use commit::Savepoint;
@@ -107,9 +108,10 @@ pub use pool_seals::PoolSeals;
 pub use ptr::{GRANULE, GRANULE_BITS, Offset};
 pub use ring::{ANY_STATE, Lapped, Rebased, RingReader, RingRecord, RingState};
 pub use room::{Headroom, Lack};
-pub use seals::{Damaged, try_undamaged};
+pub use seals::{Damaged, catch_damage, try_undamaged};
 #[cfg(test)]
 pub use sim::Sim;
 pub(crate) use steps::Steps;
 pub use summary::{Summary, closing_note, distrust, is_unstored, rename};
 pub use tx::Tx;
+pub use unreadable::ReadMark;

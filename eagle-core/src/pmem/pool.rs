@@ -145,9 +145,9 @@ impl Pool {
             log_pages: AtomicU32::new(0),
             log_pages_max,
         };
-        Ok(Pool {
-            shared: Arc::new(shared),
-        })
+        let shared = Arc::new(shared);
+        super::unreadable::watch(&shared);
+        Ok(Pool { shared })
     }
 
     /// Writes everything to stable storage and marks the pool as closed cleanly. All lanes must have been dropped.

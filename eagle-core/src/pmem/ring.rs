@@ -215,15 +215,19 @@ impl Place {
         Ok(())
     }
 
-    /// Copies stream bytes out. The caller has checked them.
-    fn read(self, medium: &Medium, mut at: u64, into: &mut [u8]) {
-        let mut rest = into;
-        while !rest.is_empty() {
-            let (from, len) = self.stretch(at, rest.len() as u64);
-            let (part, later) = rest.split_at_mut(len as usize);
-            medium.read_shared(from, part);
-            (at, rest) = (at + len, later);
-        }
+    /// Copies stream bytes out.
+    fn read(self, medium: &Medium, mut at: u64, into: &mut [u8]) -> Result<(), Damaged> {
+        let (start, mut rest) = (at, into);
+        super::catch_damage(|| {
+            while !rest.is_empty() {
+                let (from, len) = self.stretch(at, rest.len() as u64);
+                let (part, later) = rest.split_at_mut(len as usize);
+                medium.read_shared(from, part);
+                (at, rest) = (at + len, later);
+            }
+        })?;
+        // A page may have turned out to be unreadable. A mark would also fail for other pages, and cut the stream needlessly.
+        self.check(medium, start, at)
     }
 }
 
@@ -608,7 +612,7 @@ impl Pool {
         while at < head {
             let len = (PIECE_BYTES - at % PIECE_BYTES).min(head - at);
             let part = &mut bytes[..len as usize];
-            old.read(self.medium(), at, part);
+            (old.read(self.medium(), at, part)).unwrap_or_else(Damaged::unwind);
             tx.write_fresh(new.stretch(at, len).0, part);
             let piece = at / PIECE_BYTES;
             let check = match len {

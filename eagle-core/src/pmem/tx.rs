@@ -68,6 +68,7 @@ pub struct Tx<'p> {
     pub(super) publish: Option<(Offset, u64)>,
     /// How much of the reserve its blocks may use.
     draw: Draw,
+    pub(super) mark: super::ReadMark,
 }
 
 impl<'p> Tx<'p> {
@@ -82,6 +83,7 @@ impl<'p> Tx<'p> {
             guard,
             publish: None,
             draw: Draw::Nothing,
+            mark: super::ReadMark::now(),
         }
     }
 

@@ -15,6 +15,7 @@ pub mod title;
 pub mod usage;
 
 pub use bus_error::report_bus_errors;
+pub(crate) use bus_error::{PageFaults, handle_page_faults};
 pub use collation::Collation;
 pub use hangup::{has_unread, hung_up, hung_up_or_closed};
 pub use heap::{CountingAllocator, give_back_heap, keep_heap_small};

@@ -51,7 +51,7 @@ impl Repair {
     pub fn begin(node: &Node, damaged: Damaged) -> Repair {
         node.files.saving.note_damage();
         tracing::error!(
-            "Bytes on the disk have changed: {damaged}. Requests that need them get an error, and writes are refused. The \
+            "Bytes on the disk have changed, or cannot be read: {damaged}. Requests that need them get an error, and writes are refused. The \
              server repairs itself if a replica, its primary or its files have all writes; otherwise see `eagledb pool salvage`"
         );
         if let Err(error) = node.keyspace.seals().record_damage() {

@@ -1,4 +1,4 @@
-//! The last resort when the system cannot read or store a page of the pool: the system kills the server with SIGBUS,
+//! The last resort when the system cannot store a page of the pool: the system kills the server with SIGBUS,
 //! and the log names the file, the offset and the likely cause.
 
 use crate::exposition::Observed;
@@ -38,13 +38,17 @@ pub fn report(observed: &Observed, is_file: bool) {
             let _ = writeln!(io::stderr(), "{line}");
         }
         tracing::error!("{line}");
+        let node = observed.get().and_then(Weak::upgrade);
+        let Some(node) = node.filter(|_| cause.is_some_and(|cause| cause != DISK_IS_FULL)) else {
+            return;
+        };
         // A file system that has shut down discards the changed pages. A full one keeps them.
-        if cause.is_some_and(|cause| cause != DISK_IS_FULL)
-            && let Some(node) = observed.get().and_then(Weak::upgrade)
-            && node.keyspace.disk().probe() != DiskState::Sound
-        {
+        if node.keyspace.disk().probe() != DiskState::Sound {
             failure_note(&node).leave();
             tracing::error!("The disk has failed to write: the next start sets the pool aside");
+        } else if node.is_damaged() {
+            // The next start then refuses writes, instead of repeating this store.
+            let _ = node.keyspace.seals().record_damage();
         }
     });
     if let Err(error) = reporting {

@@ -52,7 +52,7 @@ use eagle_base::process::affinity;
 use eagle_base::process::proc_title::ProcTitle;
 use eagle_base::process::{reconfigure, threads};
 use eagle_cluster as cluster;
-use eagle_core::pmem::try_undamaged;
+use eagle_core::pmem::catch_damage;
 use eagle_core::process::Signals;
 use eagle_tls::LiveTls;
 use std::path::PathBuf;
@@ -217,7 +217,7 @@ fn serve(
         failures: 0,
     });
     while let Some(inheritance) = next {
-        let ended = try_undamaged(|| run_node(inheritance, &tls, &service_manager));
+        let ended = catch_damage(|| run_node(inheritance, &tls, &service_manager));
         let ended = ended.map_err(|damaged| opening::refusal(&settings, &damaged.to_string()))?;
         next = ended.map_err(|error| opening::name_leftovers(&settings, error))?;
     }

@@ -1,4 +1,5 @@
-//! Reading a paged pool so that a page which the disk cannot read is an error, and not a SIGBUS.
+//! Reading a paged pool so that a page which the disk cannot read fails only that read. This goes by the marks, which are hints. If a
+//! mark is wrong, the load meets an [unreadable](crate::pmem::unreadable) page, and the pool counts as damaged.
 
 use super::Pager;
 use super::marks::Mark;
@@ -17,7 +18,7 @@ thread_local! {
 struct Unreadable(io::Error);
 
 /// Runs `read`, which reads a paged pool and commits nothing. If it meets a page that the disk cannot read, it is unwound, and
-/// the error is returned. A pool that is not paged does not know which of its pages are in memory, and is not protected.
+/// the error is returned. A pool that is not paged does not know which of its pages are in memory.
 /// Damage in any pool is an error of the kind `InvalidData`.
 pub fn try_reading<T>(read: impl FnOnce() -> T) -> io::Result<T> {
     let outer = READABLE.replace(Some((0, 0)));

@@ -151,9 +151,7 @@ impl RingReader {
             };
             let len = (head - self.position).min(into.len() as u64) as usize;
             let medium = &self.shared.heap.medium;
-            let end = self.position + len as u64;
-            place.check(medium, self.position, end).or(Err(Lapped))?;
-            place.read(medium, self.position, &mut into[..len]);
+            (place.read(medium, self.position, &mut into[..len])).or(Err(Lapped))?;
             fence(Ordering::Acquire);
             if self.shared.ring.floor.load(Ordering::Relaxed) <= self.position {
                 return Ok((len, false));

@@ -113,13 +113,12 @@ impl Producer {
                 rescue.hold = rescue.hold.map(|at| at.max(floor.min(head)));
                 return true;
             }
-            if !rescue.may_reach(head) || place.check(medium, rescue.end, head).is_err() {
+            if !rescue.may_reach(head) {
                 return false;
             }
             let mut bytes = vec![0; (head - rescue.end) as usize];
-            place.read(medium, rescue.end, &mut bytes);
-            rescue.push(Arc::new(bytes));
-            true
+            let read = place.read(medium, rescue.end, &mut bytes);
+            read.map(|()| rescue.push(Arc::new(bytes))).is_ok()
         });
     }
 

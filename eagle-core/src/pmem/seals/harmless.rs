@@ -67,7 +67,10 @@ impl Sealer<'_> {
     pub fn check_expendable(&self, bytes: Range<u64>) -> Result<bool, Damaged> {
         let mut is_spoiled = false;
         for frame in frames_around(&bytes) {
-            if matches!(self.state(frame), FrameState::Unknown | FrameState::Damaged) {
+            if matches!(
+                self.state(frame),
+                FrameState::Unknown | FrameState::Damaged | FrameState::Unreadable
+            ) {
                 self.settle(frame, Purpose::Search)?;
             }
             is_spoiled |= self.state(frame) == FrameState::Spoiled;

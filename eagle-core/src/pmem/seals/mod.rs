@@ -39,7 +39,7 @@ mod tables;
 mod tests;
 mod verified_read;
 
-pub use damage::{Damaged, try_undamaged};
+pub use damage::{Damaged, catch_damage, try_undamaged};
 pub(super) use head::{HeadSums, correct_roots, renew_lanes};
 pub(super) use pass::Pass;
 pub(super) use verified_read::VerifiedRead;
@@ -201,7 +201,7 @@ impl Sealer<'_> {
             None => states.replace(frame, FrameState::Unknown, FrameState::Open),
         }
         match self.state(frame) {
-            FrameState::Damaged => Err(Damaged { at }),
+            FrameState::Damaged | FrameState::Unreadable => Err(Damaged { at }),
             _ => Ok(()),
         }
     }
@@ -278,6 +278,20 @@ impl Sealer<'_> {
         let frames = frames_around(&bytes);
         self.note_damage(bytes.start, bytes.end - bytes.start);
         frames.for_each(|frame| self.seals.states.set(frame, FrameState::Damaged));
+    }
+
+    /// Marks a frame that the disk cannot read as damaged. The calling thread may hold the lock of any table.
+    pub fn note_unreadable(&self, frame: u64) {
+        let is_known = matches!(
+            self.state(frame),
+            FrameState::Damaged | FrameState::Unreadable
+        );
+        self.seals.states.set(frame, FrameState::Unreadable);
+        // The offset 0 would stand for no damage.
+        self.note_damage(
+            (frame * FRAME_BYTES).max(1),
+            u64::from(!is_known) * FRAME_BYTES,
+        );
     }
 
     fn note_damage(&self, at: u64, bytes: u64) {

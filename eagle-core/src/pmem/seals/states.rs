@@ -17,10 +17,12 @@ pub enum FrameState {
     /// The checksum does not match, but no data is lost: the frame holds only [expendable](super::harmless) bytes, which can be computed
     /// again.
     Spoiled = 2,
+    /// The disk [cannot read](crate::pmem::unreadable) it. This state never changes.
+    Unreadable = 3,
     /// The frame has a checksum, which matched at the last check.
-    Checked = 3,
+    Checked = 4,
     /// It has no seal, and gets one unless a writer comes first.
-    Sealing = 4,
+    Sealing = 5,
     /// It has no seal.
     Open = 0x80,
     /// It is open, and gets no seal.
@@ -104,8 +106,10 @@ impl FrameStates {
         unsafe { std::mem::transmute::<u8, FrameState>(byte) }
     }
 
+    /// Changes a state, unless the frame is unreadable.
     pub fn set(&self, frame: u64, state: FrameState) {
-        self.cell(frame).store(state as u8, Ordering::Release);
+        let new = |old| (old != FrameState::Unreadable as u8).then_some(state as u8);
+        let _ = (self.cell(frame)).try_update(Ordering::Release, Ordering::Relaxed, new);
     }
 
     /// Changes a state if it is `old`.

@@ -139,6 +139,10 @@ impl<'m> Sealer<'m> {
     pub fn adopt(&self, geometry: Geometry, frontier: u32, damaged_at: u64) -> Result<(), String> {
         self.seals.geometry.get_or_init(|| geometry);
         self.seals.are_kept.store(true, Relaxed);
+        // The signal handler does not know this pool yet.
+        if (1..geometry.page(frontier).raw()).contains(&damaged_at) {
+            self.medium.cover_if_unreadable(damaged_at);
+        }
         for page in 0..frontier {
             let word = self.medium.peek(geometry.page_entry(page));
             let Some((region, sum)) = PageEntry::seals_in(word) else {

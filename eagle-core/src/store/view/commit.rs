@@ -40,6 +40,13 @@ impl<'a> View<'a> {
     /// Like [`View::commit_locked`] for a view that cannot be moved. It has no locks afterwards, and must not be used
     /// again before [`View::renew`].
     pub fn commit_in_place(&mut self, record: Option<&RingRecord<'_>>) -> Committed<'a> {
+        if self
+            .state
+            .as_ref()
+            .is_some_and(|state| !state.tx.is_empty())
+        {
+            self.mark.confirm();
+        }
         let (mut ring_head, mut kept) = (None, None);
         let changes_names = self.changes_names();
         match (&mut self.state, record) {

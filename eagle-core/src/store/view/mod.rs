@@ -60,6 +60,7 @@ pub struct View<'a> {
     /// The state before the first change.
     start: Option<pmem::Savepoint>,
     trash_list: usize,
+    mark: pmem::ReadMark,
     pub(super) notes: Notes,
     pub(super) met_expired: Cell<bool>,
     /// A key was treated as missing because it has expired.
@@ -115,6 +116,7 @@ impl<'a> View<'a> {
             lane: worker.map(|worker| &mut worker.lane),
             start: None,
             trash_list,
+            mark: pmem::ReadMark::now(),
             notes: Notes::default(),
             met_expired: Cell::new(false),
             saw_expired: Cell::new(false),

@@ -7,6 +7,7 @@ use crate::command::Batch;
 use crate::net::connection::state::Connection;
 use eagle_base::clock::steady_ms;
 use eagle_cluster::lossless::Confirmation;
+use eagle_core::pmem::ReadMark;
 use eagle_core::store::LentString;
 use socket2::Socket;
 use std::io::IoSlice;
@@ -15,6 +16,13 @@ impl Connection {
     /// Replies `string`, which the last request has [lent](crate::session::Loan).
     #[inline(never)]
     pub(super) fn send_lent(&mut self, batch: &mut Batch<'_>, string: LentString, socket: &Socket) {
+        let mark = ReadMark::now();
+        self.send_or_copy(batch, string, socket);
+        // A part of the reply may have left. So if the disk could not read the rest, the connection must end.
+        mark.confirm();
+    }
+
+    fn send_or_copy(&mut self, batch: &mut Batch<'_>, string: LentString, socket: &Socket) {
         batch.end_passed_on();
         let value = string.bytes(&batch.thread.node.keyspace, batch.guard);
         if !self.may_send_now() {
