@@ -21,7 +21,7 @@ use super::trash::{self, HEADER_BYTES, TrashKind};
 use super::types::{self, Type};
 use super::{DATABASES_MAX, SLOTS, catalogue, key_slot};
 use crate::pmem::{self, Offset, Pool};
-use crate::sync::scratch;
+use crate::sync::scratch::ReadScope;
 
 impl Keyspace {
     /// Checks the whole keyspace, with all slots locked. Meant for an idle server and for tests.
@@ -121,9 +121,8 @@ impl Checker<'_> {
         } else if let Some(of_type) =
             types::find(blob.value_type(&self.reader)).filter(|_| is_collection)
         {
-            let mark = scratch::mark();
+            let _scope = ReadScope::begin();
             (of_type.check)(self, &blob);
-            scratch::rewind(mark);
         }
     }
 

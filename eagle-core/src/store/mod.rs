@@ -5,7 +5,7 @@
 //! all-or-nothing: dropping it undoes everything, [`View::commit`] makes it durable and visible at once.
 //!
 //! Borrowed results ([`Text`], [`KeyInfo`], field values) live as long as the pin, not as long as the borrow of the
-//! view: a command may hold the old value while it writes the new one.
+//! view: a command may hold the old value while it writes the new one. A [`ReadScope`] ends them earlier.
 //!
 //! # Floors
 //!
@@ -68,6 +68,7 @@ pub use checker::CheckReport;
 pub use compressor::{Aim, Compressor, Walked};
 pub use definitions::IndexDefinition;
 pub use defrag::{DefragCursor, Emptied};
+pub use encoding::stash::{Stash, StashReader};
 pub use entry::{
     Encoding, FieldTtl, HashField, KeyInfo, Kind, StringForm, StringValue, Text, Ttl, ValueType,
 };
@@ -116,7 +117,7 @@ pub use types::string::view::{MakePart, StringSource, StringWindow};
 pub use types::zset::add::{AddRule, Added};
 pub use types::zset::edit::RemovedMembers;
 pub use types::zset::range::{LexBound, LexRange, ScoreRange};
-pub use types::zset::read::{MemberHash, SOUGHT_MAX, ZsetIter, ZsetRef};
+pub use types::zset::read::{MemberHash, ZsetIter, ZsetRef};
 pub use view::commit::Committed;
 pub use view::found_expired::{ExpiredField, ExpiredKey, FoundExpired};
 pub use view::read_set::ReadSet;
@@ -127,6 +128,7 @@ pub use crate::pmem::{
     Headroom, Lack, Lacking, Lapped, NOTE_WORDS, OutOfSpace, Pager, PagingCounts, Passing,
     RING_LABEL_BYTES, RingReader, RingRecord, RingState, Swept,
 };
+pub use crate::sync::scratch::ReadScope;
 
 /// The most databases that a keyspace can have. The server's `databases` directive says how many of them clients may select.
 pub const DATABASES_MAX: usize = 128;

@@ -1,11 +1,17 @@
-//! Memory for decompressed values, which live as long as the thread's pin, like bytes of the pool.
+//! Memory for decompressed values and for the digits of numbers. They are borrowed like bytes of the pool.
 //!
-//! Each thread fills blocks from the front. Only that thread's pin protects them, so a slow thread cannot make others pile up values. A
-//! value that is read twice is decompressed once, so a command needs at most the plain size of the data that it reads. A few values outlast
-//! the pin, for the commands that go through one chunk of a list or stream. If there are more, the next pin begins at the front again.
+//! A value is *held* until the [`ReadScope`] ends in which it was read, or else as long as the thread's pin. Afterwards it stays as a cache,
+//! for the commands that go through one chunk of a list or stream, until later values need its room.
+//!
+//! ```text
+//!   0 ......... held ......... HELD ......... cached ......... USED ......... free
+//! ```
+//!
+//! Each thread fills blocks from the front. Only that thread's pin protects them, so a slow thread cannot make others pile up values.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
+use std::marker::PhantomData;
 use std::mem::MaybeUninit;
 use std::slice;
 
@@ -13,16 +19,53 @@ use crossbeam_epoch::is_pinned;
 
 use super::{Guard, loan};
 
-const BLOCK_BYTES: usize = 64 << 10;
+/// A block holds the longest compressed value together with its plain form. Only its used part is resident.
+const BLOCK_BYTES: usize = 264 << 10;
 
-/// Values outlast the pin while they take at most this many bytes.
+/// A new value overwrites those that are not held if they take more than this.
+const CACHED_BYTES_MAX: usize = 64 << 10;
+
+/// Values outlast the pin while they have never taken more than this.
 const LASTING_BYTES_MAX: usize = 48 << 10;
+
+/// The first block outlasts the pin unless more than this was used of it.
+const RESIDENT_BYTES_MAX: usize = 96 << 10;
 
 type Block = MaybeUninit<[u8; BLOCK_BYTES]>;
 
-/// A position in the thread's blocks, to [`rewind`] to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Mark(usize);
+/// Limits how long decompressed values take memory. Whatever is read from a collection while the scope lives must not be used after its
+/// end: later reads may overwrite those bytes.
+///
+/// Each command runs in a scope. A command that goes through many keys or chunks begins a further scope for each.
+#[must_use = "the scope ends when it is dropped"]
+pub struct ReadScope {
+    held: usize,
+    /// It belongs to its thread.
+    thread: PhantomData<*const ()>,
+}
+
+impl ReadScope {
+    #[inline]
+    pub fn begin() -> ReadScope {
+        ReadScope {
+            held: HELD.get(),
+            thread: PhantomData,
+        }
+    }
+
+    /// Whether any read so far has got bytes that end with this scope.
+    #[inline]
+    pub fn has_lent(&self) -> bool {
+        HELD.get() > self.held
+    }
+}
+
+impl Drop for ReadScope {
+    #[inline]
+    fn drop(&mut self) {
+        HELD.set(HELD.get().min(self.held));
+    }
+}
 
 /// Where a stored value and its decompressed form lie, one behind the other.
 struct Kept {
@@ -42,11 +85,14 @@ struct Scratch {
 thread_local! {
     /// The position of the next value. All blocks count as one run of bytes.
     static USED: Cell<usize> = const { Cell::new(0) };
+    /// The end of the last value that may be in use.
+    static HELD: Cell<usize> = const { Cell::new(0) };
+    /// The highest `USED` since the last release.
+    static PEAK: Cell<usize> = const { Cell::new(0) };
     static SCRATCH: RefCell<Scratch> = RefCell::default();
 }
 
-/// Returns the result of `expand` for the value `stored`, valid as long as the pin. `dictionary` identifies all else that the result
-/// depends on.
+/// Returns the result of `expand` for the value `stored`, and holds it. `dictionary` identifies all else that the result depends on.
 pub(crate) fn expanded<'g>(
     guard: &'g Guard,
     stored: &[u8],
@@ -67,23 +113,18 @@ pub(crate) fn expanded<'g>(
     )
 }
 
+/// Returns a copy of `bytes`, and holds it.
 #[inline]
-pub(crate) fn mark() -> Mark {
-    Mark(USED.get())
-}
-
-/// Lets later values overwrite those since `mark`, if they fill a block. The caller must not use them afterwards. No memory is freed.
-#[inline]
-pub(crate) fn rewind(mark: Mark) {
-    if USED.get() > mark.0 + BLOCK_BYTES {
-        forget(mark);
-    }
-}
-
-/// Like [`rewind`], however few the values are.
-pub(crate) fn forget(mark: Mark) {
-    USED.set(mark.0);
-    let _ = SCRATCH.try_with(|scratch| scratch.borrow_mut().kept.clear());
+pub(crate) fn copy<'g>(guard: &'g Guard, bytes: &[u8]) -> &'g [u8] {
+    let copied = SCRATCH.try_with(|scratch| {
+        let mut scratch = scratch.borrow_mut();
+        let kept = scratch.append(b"", bytes)?;
+        Some(scratch.bytes(guard, &kept).1)
+    });
+    copied
+        .ok()
+        .flatten()
+        .unwrap_or_else(|| loan::bytes(guard, bytes.to_vec()))
 }
 
 /// Frees the values of the thread's earlier pins, unless they are few or the thread is still pinned.
@@ -93,14 +134,16 @@ pub(super) fn release() {
     fn release_all() {
         const NAMES_KEPT: usize = 64;
         USED.set(0);
+        HELD.set(0);
+        let kept_blocks = usize::from(PEAK.take() <= RESIDENT_BYTES_MAX);
         let _ = SCRATCH.try_with(|scratch| {
             let mut scratch = scratch.borrow_mut();
             scratch.kept.clear();
             scratch.kept.shrink_to(NAMES_KEPT);
-            scratch.free_from(1);
+            scratch.free_from(kept_blocks);
         });
     }
-    if USED.get() > LASTING_BYTES_MAX && !is_pinned() {
+    if PEAK.get() > LASTING_BYTES_MAX && !is_pinned() {
         release_all();
     }
 }
@@ -110,7 +153,10 @@ impl Scratch {
         let kept = self.kept.get(&name)?;
         let (earlier, plain) = self.bytes(guard, kept);
         // Another value may have got the same address.
-        (earlier == stored).then_some(plain)
+        (earlier == stored).then(|| {
+            HELD.set(HELD.get().max(kept.at + kept.stored_len + kept.plain_len));
+            plain
+        })
     }
 
     /// Returns `None` if the value does not fit into a block.
@@ -121,7 +167,20 @@ impl Scratch {
         stored: &[u8],
         plain: &[u8],
     ) -> Option<&'g [u8]> {
+        let kept = self.append(stored, plain)?;
+        let (_, plain) = self.bytes(guard, &kept);
+        self.kept.insert(name, kept);
+        Some(plain)
+    }
+
+    /// Writes both parts behind the other values, and holds them. Returns `None` if they do not fit into a block.
+    #[inline]
+    fn append(&mut self, stored: &[u8], plain: &[u8]) -> Option<Kept> {
         let len = Some(stored.len() + plain.len()).filter(|len| *len <= BLOCK_BYTES)?;
+        if USED.get() > HELD.get() + CACHED_BYTES_MAX {
+            USED.set(HELD.get());
+            self.kept.retain(|_, kept| kept.at < HELD.get());
+        }
         let at = match USED.get() {
             used if used % BLOCK_BYTES + len > BLOCK_BYTES => used.next_multiple_of(BLOCK_BYTES),
             used => used,
@@ -129,7 +188,7 @@ impl Scratch {
         while self.blocks.len() <= at / BLOCK_BYTES {
             self.blocks.push(Box::into_raw(Box::new_uninit()));
         }
-        // SAFETY: The block has room for both parts behind `at`. No reference to that room is in use: see `rewind` and `release`.
+        // SAFETY: The block has room for both parts behind `at`. No reference to that room is in use: see `ReadScope` and `release`.
         unsafe {
             let to = self.address(at);
             to.copy_from_nonoverlapping(stored.as_ptr(), stored.len());
@@ -137,14 +196,13 @@ impl Scratch {
                 .copy_from_nonoverlapping(plain.as_ptr(), plain.len());
         }
         USED.set(at + len);
-        let kept = Kept {
+        HELD.set(at + len);
+        PEAK.set(PEAK.get().max(at + len));
+        Some(Kept {
             at,
             stored_len: stored.len(),
             plain_len: plain.len(),
-        };
-        let (_, plain) = self.bytes(guard, &kept);
-        self.kept.insert(name, kept);
-        Some(plain)
+        })
     }
 
     fn address(&self, at: usize) -> *mut u8 {
@@ -155,7 +213,7 @@ impl Scratch {
 
     /// The stored and the plain bytes.
     fn bytes<'g>(&self, _: &'g Guard, kept: &Kept) -> (&'g [u8], &'g [u8]) {
-        // SAFETY: `keep` has written these bytes. Their block is freed only when the thread has no guard, or has ended.
+        // SAFETY: `append` has written these bytes. Their block is freed only when the thread has no guard, or has ended.
         let both = unsafe {
             slice::from_raw_parts(self.address(kept.at), kept.stored_len + kept.plain_len)
         };
@@ -205,18 +263,35 @@ mod tests {
         assert_eq!(blocks(), taken);
         drop(guard);
         drop(pin_anew());
-        assert_eq!(blocks(), 1);
+        assert_eq!(blocks(), 0);
     }
 
     #[test]
-    fn another_value_at_the_same_address_is_expanded_anew_and_rewinding_bounds_the_memory() {
-        let (guard, mut stored) = (pin_anew(), [0; 10]);
-        let (first, mark) = (read(&guard, b"first"), mark());
+    fn another_value_at_the_same_address_is_expanded_anew_and_scopes_bound_the_memory() {
+        let (guard, mut stored) = (pin_anew(), [0; 128]);
+        let first = read(&guard, b"first");
         for number in 0..=u8::MAX {
+            let _scope = ReadScope::begin();
             stored[0] = number;
             assert_eq!(read(&guard, &stored), stored.repeat(1000));
-            rewind(mark);
         }
-        assert_eq!((first, blocks()), (&b"first".repeat(1000)[..], 2));
+        assert_eq!((first, blocks()), (&b"first".repeat(1000)[..], 1));
+    }
+
+    #[test]
+    fn a_cached_value_that_is_read_again_is_held() {
+        let (guard, stored) = (pin_anew(), [7; 100]);
+        let scope = ReadScope::begin();
+        read(&guard, &stored);
+        assert!(scope.has_lent());
+        drop(scope);
+        let again = expanded(&guard, &stored, 0, || None).expect("it is cached");
+        let copies = Vec::from_iter((0..=u8::MAX).map(|byte| copy(&guard, &[byte; 4000])));
+        assert_eq!(again, stored.repeat(1000));
+        assert!(
+            (0..=u8::MAX)
+                .zip(copies)
+                .all(|(byte, copy)| copy == [byte; 4000])
+        );
     }
 }

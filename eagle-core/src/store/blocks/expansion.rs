@@ -39,6 +39,11 @@ impl<'a> Reader<'a> {
         (1..=DICTIONARIES).contains(&number).then(words)
     }
 
+    /// Identifies the content of the dictionary that has this `number`.
+    pub(in crate::store) fn tag_of_dictionary(&self, number: u8) -> u64 {
+        self.dictionary_words(number).map_or(0, |[tag, ..]| tag)
+    }
+
     /// Calls `work` with the dictionary that has this `number`, or with `None` if `number` is 0. Returns `None` if the pool has no
     /// dictionary with this number.
     pub(in crate::store) fn with_dictionary<T>(
@@ -78,15 +83,13 @@ impl<'a> Reader<'a> {
         self.with_dictionary(value.number(), |with| value.expand(with))
     }
 
-    /// Decompresses a collection, whose bytes then live as long as the pin. Panics if the collection is damaged and no checksum has
+    /// Decompresses a collection, whose bytes are then [held](scratch). Panics if the collection is damaged and no checksum has
     /// detected the damage.
     ///
     /// The dictionary can be removed during a lock-free read. The result is then empty or wrong, and the read fails its validation.
     #[inline(never)]
     pub(in crate::store) fn expanded(&self, value: Compressed<'_>) -> &'a [u8] {
-        let tag = self
-            .dictionary_words(value.number())
-            .map_or(0, |[tag, ..]| tag);
+        let tag = self.tag_of_dictionary(value.number());
         scratch::expanded(self.guard, value.0, tag, || self.try_expand(value)).unwrap_or_else(
             || {
                 let may_be_removed = Arc::strong_count(&self.dictionaries.removals) > 1;

@@ -156,15 +156,15 @@ pub(crate) fn scan_flat<T>(
 ) -> u64 {
     let shift = POSITION_BITS - bucket_bits;
     left.retain(|(hash, _)| hash.position() >= position);
+    let mut buckets = Vec::from_iter(left.iter().map(|(hash, _)| hash.position() >> shift));
+    let last = count.saturating_sub(1);
+    let end = match last < buckets.len() {
+        true => (*buckets.select_nth_unstable(last).1 + 1) << shift,
+        false => 1 << POSITION_BITS,
+    };
+    left.retain(|(hash, _)| hash.position() < end);
     left.sort_by_key(|(hash, _)| hash.position() >> shift);
-    let last = left
-        .get(count.saturating_sub(1))
-        .map(|(hash, _)| hash.position() >> shift);
-    let end = last.map_or(1 << POSITION_BITS, |bucket| (bucket + 1) << shift);
-    let page = left
-        .into_iter()
-        .take_while(|(hash, _)| hash.position() < end);
-    page.map(|(_, member)| member).for_each(visit);
+    left.into_iter().map(|(_, member)| member).for_each(visit);
     end % (1 << POSITION_BITS)
 }
 

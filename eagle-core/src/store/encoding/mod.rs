@@ -10,6 +10,7 @@ pub(super) mod packed_zset;
 pub(super) mod run;
 pub(super) mod score;
 pub(super) mod splice;
+pub(super) mod stash;
 pub(super) use eagle_varint as varint;
 
 /// When a new collection is packed.

@@ -2,7 +2,7 @@
 
 use super::packed::{push_varint, string};
 use crate::store::entry::Text;
-use crate::sync::{Guard, loan};
+use crate::sync::{Guard, scratch};
 use crate::text::integer::parse_i64;
 use crate::text::same::is_same;
 
@@ -60,12 +60,12 @@ pub(super) fn take_text(bytes: &[u8]) -> Option<(Text<'_>, &[u8])> {
     }
 }
 
-/// The bytes of an element. The digits of a number are valid as long as the pin, as bytes of the pool are.
+/// The bytes of an element. The digits of a number are [held](scratch) like a decompressed value.
 #[inline]
 pub(in crate::store) fn spelled<'a>(guard: &'a Guard, element: Text<'a>) -> &'a [u8] {
     match element {
         Text::Bytes(bytes) => bytes,
-        Text::Int(number) => loan::digits(guard, number),
+        Text::Int(number) => scratch::copy(guard, itoa::Buffer::new().format(number).as_bytes()),
     }
 }
 

@@ -11,6 +11,7 @@
 //!
 //! As with hashes, a packed value is replaced whole, and damaged bytes cost members but never a panic.
 
+use hashbrown::HashMap;
 use std::ops::Range;
 
 use super::number::{self, Sought, spelled};
@@ -63,7 +64,7 @@ impl Stored<'_> {
 }
 
 impl<'a> PackedZset<'a> {
-    /// Reads the header. The digits of members that are numbers live as long as the pin.
+    /// Reads the header. The digits of members that are numbers are [held](crate::sync::scratch).
     pub(crate) fn new(bytes: &'a [u8], guard: &'a Guard) -> PackedZset<'a> {
         let tagged = bytes.strip_prefix(TAGGED);
         let (len, rest) = varint(tagged.unwrap_or(bytes)).unwrap_or((0, b""));
@@ -99,6 +100,32 @@ impl<'a> PackedZset<'a> {
     /// The score of a member.
     pub(crate) fn find(&self, member: &[u8]) -> Option<f64> {
         self.locate(member).map(|(_, score)| score)
+    }
+
+    /// The scores of members, in their order. Many are found in one pass.
+    pub(crate) fn find_all<'m>(
+        &self,
+        members: impl ExactSizeIterator<Item = &'m [u8]>,
+    ) -> Vec<Option<f64>> {
+        /// Up to this many members, a search for each is faster than hashing.
+        const SEARCHED_MAX: usize = 6;
+        if members.len() <= SEARCHED_MAX || self.len <= 2 * SEARCHED_MAX {
+            return members.map(|member| self.find(member)).collect();
+        }
+        let sought = Vec::from_iter(members.map(|member| Text::Bytes(member).canonical()));
+        let mut scores: HashMap<Text<'_>, Option<f64>> =
+            sought.iter().map(|member| (*member, None)).collect();
+        let mut missing = scores.len();
+        for (_, stored) in self.spans() {
+            if let Some(score) = scores.get_mut(&stored.member.canonical()) {
+                *score = Some(stored.score());
+                missing -= 1;
+                if missing == 0 {
+                    break;
+                }
+            }
+        }
+        sought.iter().map(|member| scores[member]).collect()
     }
 
     /// The number of members before this one.
@@ -375,6 +402,23 @@ mod tests {
             let expected = bits(scored.iter().map(|(member, score)| (*member, score + 0.0)));
             prop_assert_eq!(&bits(packed.iter()), &expected);
             prop_assert_eq!(bits(packed.iter().skip(3)), expected.get(3..).unwrap_or_default());
+        }
+
+        #[test]
+        fn finding_many_members_gives_what_finding_each_does(
+            members in prop::collection::btree_set(number::any_text(), 1..60),
+            absent in prop::collection::vec(number::any_text(), 0..10),
+            picks in prop::collection::vec(any::<prop::sample::Index>(), 0..30),
+        ) {
+            let scored = Vec::from_iter(members.iter().zip(0..).map(|(member, rank)| (&member[..], f64::from(rank))));
+            let picked = picks.iter().map(|pick| pick.get(&scored).0);
+            let sought = Vec::from_iter(picked.chain(absent.iter().map(Vec::as_slice)));
+            let (mut tagged, guard) = (Vec::new(), pin());
+            pack(&scored, &mut tagged);
+            for bytes in [tagged, untagged_bytes(&scored)] {
+                let set = PackedZset::new(&bytes, &guard);
+                prop_assert_eq!(set.find_all(sought.iter().copied()), Vec::from_iter(sought.iter().map(|member| set.find(member))));
+            }
         }
 
         #[test]

@@ -20,7 +20,7 @@ use super::open::OpenError;
 use super::view::View;
 use super::{DATABASES_MAX, SLOTS, root};
 use crate::pmem::{Inspection, Pool};
-use crate::sync::scratch;
+use crate::sync::scratch::ReadScope;
 
 /// A pool file that is open for salvage.
 pub struct Salvage {
@@ -109,7 +109,6 @@ impl Salvage {
         let arrays: [u64; DATABASES_MAX] =
             std::array::from_fn(|db| keyspace.array(&reader, db as u8).unwrap_or(0));
         let (array, mut lost) = (arrays[usize::from(db)], Vec::new());
-        let mark = scratch::mark();
         let is_lost = |slot| attempt(|| counts(&reader, array, slot)).is_none();
         if array != 0 && (0..SLOTS as u16).all(is_lost) {
             return vec![Lost::Database];
@@ -141,7 +140,7 @@ impl Salvage {
                     let entry = || entry_of(&reader, record, &blob);
                     attempt(|| take(&View::at_cut(&cut), &entry(), remains)) == Some(true)
                 };
-                scratch::rewind(mark);
+                let _scope = ReadScope::begin();
                 if give(None) {
                     continue;
                 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::super::set_algebra::{difference, intersection, union};
+use super::super::set_algebra::{Operand, difference, intersection, union};
 use super::super::{Encoding, Kind, StoreError, Text, Ttl, View};
 use super::Fixture;
 
@@ -294,7 +294,10 @@ fn algebra_agrees_with_that_of_plain_sets() {
                     .zip(which)
                     .map(|(form, i)| name(form, i))
                     .collect();
-                let sets: Vec<_> = keys.iter().map(|key| view.set(0, key).unwrap()).collect();
+                let sets: Vec<_> = keys
+                    .iter()
+                    .map(|key| Operand::find(&view, 0, key).unwrap())
+                    .collect();
                 let [a, b, c] = which.map(|i| &model[i]);
                 let ints = |members: Vec<Text<'_>>| -> Vec<i64> {
                     members
@@ -333,5 +336,8 @@ fn algebra_agrees_with_that_of_plain_sets() {
         }
     }
     assert_eq!(union(&[], 512), []);
-    assert_eq!(difference(&[None, view.set(0, b"int0").unwrap()], 512), []);
+    assert_eq!(
+        difference(&[None, Operand::find(&view, 0, b"int0").unwrap()], 512),
+        []
+    );
 }

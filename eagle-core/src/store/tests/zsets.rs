@@ -7,8 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use proptest::prelude::*;
 
 use super::super::{
-    AddRule, Added, Encoding, LexBound, LexRange, RemovedMembers, SOUGHT_MAX, ScoreRange,
-    StoreError, Ttl, View,
+    AddRule, Added, Encoding, LexBound, LexRange, RemovedMembers, ScoreRange, StoreError, Ttl, View,
 };
 use super::Fixture;
 
@@ -415,11 +414,13 @@ fn members_are_found_together_and_read_in_order_at_any_size() {
             .unwrap();
         let view = f.all();
         let zset = view.zset(0, b"z").unwrap().unwrap();
-        for some in members.chunks(SOUGHT_MAX - 1) {
+        for some in members.chunks(37) {
             let names = some.iter().map(|(name, _)| *name).chain([&b"missing"[..]]);
-            let sought: Vec<_> = names.map(|name| (name, view.member_hash(name))).collect();
-            let expected = std::array::from_fn(|i| some.get(i).map(|(_, score)| *score));
-            assert_eq!(zset.scores(&sought), expected);
+            let expected = some.iter().map(|(_, score)| Some(*score)).chain([None]);
+            assert_eq!(
+                zset.scores(&Vec::from_iter(names)),
+                Vec::from_iter(expected)
+            );
         }
         for start in (0..members.len()).step_by(members.len() / 20) {
             let end = members.len().min(start + 131);

@@ -4,7 +4,6 @@ use super::View;
 use crate::pmem;
 use crate::store::change::Change;
 use crate::store::error::StoreError;
-use crate::sync::scratch;
 
 /// Frees a piece of a value that the view has created and put on this trash list. Returns whether it has freed anything.
 type FreeOwn = fn(&mut Change<'_, '_>, usize) -> Result<bool, StoreError>;
@@ -13,8 +12,6 @@ type FreeOwn = fn(&mut Change<'_, '_>, usize) -> Result<bool, StoreError>;
 #[derive(Debug, Default)]
 pub struct Steps {
     tx: Option<pmem::Steps>,
-    /// The values that were decompressed since this mark belong to commands of the series.
-    expanded: Option<scratch::Mark>,
 }
 
 impl View<'_> {
@@ -28,14 +25,12 @@ impl View<'_> {
         let tx = self.state.as_ref().map(|state| &state.tx);
         Steps {
             tx: tx.map(|tx| tx.steps_from(base, tx.allocated_bytes())),
-            expanded: None,
         }
     }
 
     /// Does the work of [`View::end_step`].
     #[inline]
     pub(in crate::store) fn end_step_with(&mut self, steps: &mut Steps, free_own: FreeOwn) {
-        scratch::rewind(*steps.expanded.get_or_insert_with(scratch::mark));
         if let (Some(state), Some(start)) = (&self.state, self.start) {
             let steps = steps
                 .tx
@@ -57,19 +52,6 @@ impl View<'_> {
         if let Some(state) = &mut self.state {
             state.tx.end_step(steps);
         }
-    }
-
-    /// For a command that reads any number of keys: calls `read`, and reuses the memory of the collections that it has decompressed. If
-    /// there are any, the result first passes through `copy`. No other reference that `read` has got may be used afterwards.
-    #[inline]
-    pub fn read_briefly<T>(&self, read: impl FnOnce() -> T, copy: impl FnOnce(T) -> T) -> T {
-        let (mark, found) = (scratch::mark(), read());
-        if scratch::mark() == mark {
-            return found;
-        }
-        let copied = copy(found);
-        scratch::forget(mark);
-        copied
     }
 
     /// The bytes of the pool that the view has taken so far, for blocks and for its undo log.

@@ -34,7 +34,7 @@ impl Ledger {
     };
 
     /// The bytes beyond the room, after these additions.
-    fn total_with(&self, commands: i64, queries: i64, commands_room: u64) -> u64 {
+    pub(crate) fn total_with(&self, commands: i64, queries: i64, commands_room: u64) -> u64 {
         let queries = (self.queries + queries).saturating_mul(QUERY_FACTOR) as u64;
         let commands = (self.commands + commands) as u64;
         commands.saturating_sub(commands_room.saturating_sub(queries))

@@ -90,6 +90,12 @@ pub fn run<T>(limits: Limits, work: impl FnOnce() -> T) -> Result<T, Exceeded> {
     })
 }
 
+/// Whether a command could take this many bytes now. It takes none.
+pub fn admits(limits: Limits, bytes: u64) -> bool {
+    bytes < REVIEW_BYTES as u64
+        || LEDGER.lock().total_with(bytes as i64, 0, limits.room) <= limits.bytes
+}
+
 /// A checkpoint. A step is some nanoseconds of work; the count only decides how often the clock is read.
 #[inline]
 pub fn spend(steps: usize) {

@@ -274,8 +274,8 @@ impl Sink {
         entry: &KeyInfo<'_>,
     ) -> Result<bool, StoreError> {
         let budget = &mut Budget::piece(self.is_paged);
-        let encode = || writer.piece(&mut body.tail, view, db, entry, budget);
-        match view.read_briefly(encode, std::convert::identity)? {
+        let _scope = eagle_core::store::ReadScope::begin();
+        match writer.piece(&mut body.tail, view, db, entry, budget)? {
             Wrote::Last => return Ok(true),
             Wrote::InVain => body.clear(&self.spool),
             Wrote::Piece => {

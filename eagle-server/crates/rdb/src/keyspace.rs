@@ -100,8 +100,12 @@ pub fn write_value_for(
         Kind::List => {
             let list = view.list(db, key)?.expect(LOCKED);
             let limits = NodeLimits::of(view.settings());
-            make_room(out, list.len() as usize, list.iter().map(<[u8]>::len));
-            list::write(out, list.iter(), limits, compression);
+            // No room is reserved: the plain size of a compressed list says little about its payload.
+            list::write_pushed(out, limits, compression, |push| {
+                list.iter().show_texts(u64::MAX, |element| {
+                    push(element.as_bytes(&mut Buffer::new()))
+                });
+            });
         }
         Kind::Zset => {
             let zset = view.zset(db, key)?.expect(LOCKED);

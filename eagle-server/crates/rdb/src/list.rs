@@ -13,7 +13,7 @@
 use std::borrow::Cow;
 use std::sync::atomic::Ordering::Relaxed;
 
-use eagle_core::store::Settings;
+use eagle_core::store::{ListRef, Settings};
 
 use super::cursor::Cursor;
 use super::string::{self, Compression};
@@ -90,10 +90,11 @@ impl NodeLimits {
         }
     }
 
-    /// Whether all these elements fit into one packed node. Stops reading at the first element that does not fit.
-    pub fn fit_one_node<'e>(&self, mut elements: impl Iterator<Item = &'e [u8]>) -> bool {
-        let mut packed = listpack::ListpackWriter::default();
-        elements.all(|element| {
+    /// Whether all elements fit into one packed node. Stops reading at the first element that does not fit.
+    pub fn fit_one_node(&self, list: &ListRef<'_>) -> bool {
+        let (mut packed, mut digits) = (listpack::ListpackWriter::default(), itoa::Buffer::new());
+        list.iter().show_while(|element| {
+            let element = element.as_bytes(&mut digits);
             let fits = self.admit(packed.len(), packed.bytes(), element.len());
             if fits {
                 packed.push(element);
@@ -177,12 +178,22 @@ pub fn write<'e>(
     limits: NodeLimits,
     compression: Compression,
 ) {
+    write_pushed(out, limits, compression, |push| elements.for_each(push));
+}
+
+/// The same for the elements that `fill` passes to its argument.
+pub(super) fn write_pushed(
+    out: &mut Vec<u8>,
+    limits: NodeLimits,
+    compression: Compression,
+    fill: impl FnOnce(&mut dyn FnMut(&[u8])),
+) {
     let mut writer = NodeWriter::new(limits, compression);
     out.push(LIST_QUICKLIST_2);
     // The number of nodes is known only at the end, so reserve room for it.
     let start = out.len();
     out.resize(start + length::BYTES_MAX, 0);
-    elements.for_each(|element| writer.push(out, element));
+    fill(&mut |element| writer.push(out, element));
     writer.end_node(out);
     let mut count = Vec::with_capacity(length::BYTES_MAX);
     length::write(&mut count, writer.nodes);

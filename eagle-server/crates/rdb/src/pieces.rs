@@ -98,14 +98,16 @@ impl Position {
         let (key, next) = (entry.key(), &mut self.next);
         match entry.kind() {
             Kind::List => {
-                for element in view.list(db, key)?.expect(LOCKED).iter_from(*next) {
-                    if budget.is_spent() {
-                        return Ok(false);
+                let elements = view.list(db, key)?.expect(LOCKED).iter_from(*next);
+                return Ok(elements.show_while(|element| {
+                    let has_budget = !budget.is_spent();
+                    if has_budget {
+                        budget.spend(element.len());
+                        visit(Element::Plain(element.as_bytes(&mut Buffer::new())));
+                        *next += 1;
                     }
-                    budget.spend(element.len());
-                    visit(Element::Plain(element));
-                    *next += 1;
-                }
+                    has_budget
+                }));
             }
             Kind::Zset => {
                 let zset = view.zset(db, key)?.expect(LOCKED);
@@ -197,7 +199,7 @@ pub fn copy_string(
 /// The parts of a stream, in the order in which they are visited.
 #[derive(Clone, Copy)]
 pub enum StreamPart<'p, 'a> {
-    Node(&'p StreamNode<'a>),
+    Node(&'p StreamNode<'p>),
     /// The IDs and counters of the stream, after its last node.
     Ids,
     Group(&'p GroupRef<'a>),
@@ -275,12 +277,16 @@ impl StreamPosition {
         mut visit: impl FnMut(StreamPart<'_, 'a>),
     ) -> bool {
         if self.stage == Stage::Nodes {
-            for node in stream.nodes_from(self.from) {
-                if self.stops_at(node.id(), budget) {
-                    return false;
+            let has_ended = stream.show_nodes(self.from, |node| {
+                let goes_on = !self.stops_at(node.id(), budget);
+                if goes_on {
+                    budget.spend_block(node.bytes() as usize);
+                    visit(StreamPart::Node(node));
                 }
-                budget.spend_block(node.bytes() as usize);
-                visit(StreamPart::Node(&node));
+                goes_on
+            });
+            if !has_ended {
+                return false;
             }
             self.begin(Stage::Ids);
         }

@@ -105,27 +105,30 @@ fn admit(
             "The source sends '{name}', which is not about keys of its slots"
         ));
     }
-    if entry.has(Flags::DENYOOM) && !has_room(batch) {
-        if thread.node.awaits_compressor() {
-            return Ok(None);
-        }
-        return Err("Ran out of memory (OOM) during slot import".to_owned());
+    if !entry.has(Flags::DENYOOM) {
+        return Ok(Some(entry));
     }
-    Ok(Some(entry))
+    match room(batch) {
+        Room::Enough | Room::Making => Ok(Some(entry)),
+        Room::None if !thread.node.awaits_compressor() => {
+            Err("Ran out of memory (OOM) during slot import".to_owned())
+        }
+        Room::None | Room::Compressing => Ok(None),
+    }
 }
 
 /// `maxmemory` holds for an import as for clients: keys of this node are evicted if the policy allows it.
-fn has_room(batch: &mut Batch<'_>) -> bool {
+fn room(batch: &mut Batch<'_>) -> Room {
     let (thread, bytes_max) = (batch.thread, batch.config.memory.maxmemory);
     if bytes_max == 0 || thread.node.bounded_bytes() <= bytes_max {
-        return true;
+        return Room::Enough;
     }
     batch.end_section();
     batch.end_passed_on();
     let room = Evictor::of_thread(thread, |evictor| {
         evictor.make_room(&batch.config, batch.now_ms)
     });
-    room != Some(Room::None)
+    room.unwrap_or(Room::Enough)
 }
 
 /// Ends the import, unless it has ended, and closes its connection.

@@ -43,6 +43,25 @@ impl Draw {
     }
 }
 
+/// Returns a function that draws a random element, for about `count` calls. If the collection `is_sequential`, each call of `draw` passes
+/// over half of it. So for many draws, `all` elements are collected once instead.
+pub(crate) fn drawing<T: Copy, I: Iterator<Item = T>>(
+    count: usize,
+    is_sequential: bool,
+    all: impl FnOnce() -> I,
+    mut draw: impl FnMut() -> T,
+) -> impl FnMut() -> T {
+    const PASSES_MAX: usize = 8;
+    let collected = match is_sequential && count > PASSES_MAX {
+        true => all().collect(),
+        false => Vec::new(),
+    };
+    move || match collected.len() {
+        0 => draw(),
+        len => collected[rand::random_range(..len)],
+    }
+}
+
 /// Calls `found` with `count` different ones of the `len` pairs that `all` lists, or with all of them. `draw` returns a random one.
 pub(crate) fn distinct_pairs<'a, V, I: Iterator<Item = (&'a [u8], V)>>(
     count: usize,

@@ -14,11 +14,11 @@ use crate::command::request::spec::{Flags, Traits};
 use crate::command::request::table::Entry;
 use crate::command::service::pool_file;
 use crate::command::service::replication::follow;
-use crate::session::{CachingFlags, Origin};
+use crate::session::{CachingFlags, Loan, Origin};
 use eagle_base::clock::Moment;
 use eagle_core::pmem::{try_reading, try_undamaged};
 use eagle_core::resp::Mark;
-use eagle_core::store::{Savepoint, SlotHeld, SlotShared};
+use eagle_core::store::{ReadScope, Savepoint, SlotHeld, SlotShared};
 use eagle_metrics::Counter;
 use std::any::Any;
 use std::hint::cold_path;
@@ -140,14 +140,14 @@ impl Before<'_> {
 /// succeeds.
 fn invoke(cx: &mut Context<'_>, request: &Request<'_>, start: Start<'_>) -> Flow {
     let (entry, argv) = (request.entry, request.argv);
-    let started = cx.clock;
+    let (started, _scope) = (cx.clock, ReadScope::begin());
     let is_again = std::mem::take(&mut cx.is_again);
     let counts_use = cx.count_uses(request, is_again);
     let before = Before {
         view: start,
         ..Before::view(cx)
     };
-    let dirty = cx.view.dirty();
+    let (dirty, expanded_bytes) = (cx.view.dirty(), cx.view.expanded_bytes());
     // With a lock, the keys read are remembered after the command: its client must not be told of changes by the
     // command itself (PFCOUNT stores its result). Without a lock they must be remembered before, or a change in
     // between would be missed.
@@ -170,7 +170,7 @@ fn invoke(cx: &mut Context<'_>, request: &Request<'_>, start: Start<'_>) -> Flow
     if is_pool_full(&outcome) {
         outcome = try_with_reserve(cx, request, &before);
     }
-    if matches!(start, Start::Within(_)) && cx.view.expanded_bytes() > 0 {
+    if matches!(start, Start::Within(_)) && cx.view.expanded_bytes() > expanded_bytes {
         outcome = outcome.and_then(|flow| charge_expansions(cx).map(|()| flow));
     }
     if cx.view.saw_expired() || cx.view.has_met() {
@@ -266,48 +266,46 @@ fn charge_expansions(cx: &mut Context<'_>) -> Result<(), CommandError> {
     if !cx.may_abort() {
         return Ok(());
     }
-    let (limits, bytes) = (
-        budget::limits(cx.thread, &cx.config),
-        cx.view.expanded_bytes(),
-    );
-    let charged = match bytes <= budget::expanded_bytes_max(cx.thread, &cx.config) {
-        true => eagle_budget::run(limits, || eagle_budget::need(bytes as usize)),
-        false => Err(eagle_budget::Exceeded::Memory),
-    };
-    charged.map_err(|exceeded| cx.abort(budget::refusal(exceeded)))
+    let bytes = cx.view.expanded_bytes();
+    let fits = bytes <= budget::expanded_bytes_max(cx.thread, &cx.config)
+        && eagle_budget::admits(budget::limits(cx.thread, &cx.config), bytes);
+    match fits {
+        true => Ok(()),
+        false => Err(cx.abort(budget::refusal(eagle_budget::Exceeded::Memory))),
+    }
 }
 
 #[inline(always)]
 fn call_directly(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
-    if cx.node.keyspace.seals().may_unwind() {
-        return call_guarded(cx, request);
+    if cx.node.keyspace.seals().may_unwind() && cx.node.storage.paging.is_on() {
+        return call_paged(cx, request);
     }
-    let entry = request.entry;
-    (entry.command.handler)(cx, Args::new(request.argv, entry.name_words()))
+    call_undamaged(cx, request)
 }
 
-/// Calls the handler while the pool is paged, or not known to be sound. A command fails if its data are damaged. One that only reads
-/// also fails if the disk cannot read them.
+#[inline(always)]
+fn call_undamaged(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
+    let entry = request.entry;
+    try_undamaged(|| (entry.command.handler)(cx, Args::new(request.argv, entry.name_words())))
+        .unwrap_or_else(|damaged| Err(abort_unread(cx, pool_file::damaged(cx.node, damaged))))
+}
+
+/// In a paged pool, a command that only reads waits for its pages first. If the disk cannot read them, only that command fails.
 #[cold]
 #[inline(never)]
-fn call_guarded(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
+fn call_paged(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
     let entry = request.entry;
-    let only_reads =
-        entry.has(Flags::READONLY) && !entry.has(Flags::MAY_REPLICATE) && !entry.runs_script();
-    let may_fail = only_reads && cx.node.storage.paging.is_on();
-    let mut call = || {
-        try_undamaged(|| (entry.command.handler)(cx, Args::new(request.argv, entry.name_words())))
-    };
-    let called = match may_fail {
-        true => try_reading(call),
-        false => Ok(call()),
-    };
-    let error = match called {
-        Ok(Ok(outcome)) => return outcome,
-        Ok(Err(damaged)) => pool_file::damaged(cx.node, damaged),
-        Err(error) => pool_file::unreadable(&error),
-    };
-    Err(cx.abort(error))
+    if !entry.has(Flags::READONLY) || entry.has(Flags::MAY_REPLICATE) || entry.runs_script() {
+        return call_undamaged(cx, request);
+    }
+    try_reading(|| call_undamaged(cx, request))
+        .unwrap_or_else(|error| Err(abort_unread(cx, pool_file::unreadable(&error))))
+}
+
+#[cold]
+fn abort_unread(cx: &mut Context<'_>, error: CommandError) -> CommandError {
+    cx.session.loan = Loan::Refused;
+    cx.abort(error)
 }
 
 /// Adds a call to the statistics of its command.

@@ -114,11 +114,17 @@ impl<'v, 'a> HashRef<'v, 'a> {
 
     /// Prepares to look up several fields.
     pub fn finder(&self) -> FieldFinder<'v, 'a> {
-        let is_packed = !matches!(self.form, HashForm::Table(_) | HashForm::Timed(_));
         FieldFinder {
             hash: *self,
-            rest: is_packed.then(|| self.fields()),
+            rest: self.is_sequential().then(|| self.fields()),
+            restarts: 0,
+            index: None,
         }
+    }
+
+    /// Whether the hash is stored in one piece, so that finding a field passes over those before it.
+    pub fn is_sequential(&self) -> bool {
+        !matches!(self.form, HashForm::Table(_) | HashForm::Timed(_))
     }
 
     /// Whether `field` exists.
@@ -263,11 +269,14 @@ impl<'v, 'a> HashRef<'v, 'a> {
 /// Looks up fields of one hash, one after the other.
 ///
 /// Clients mostly name fields in the order in which they set them. So in a packed hash each search begins behind the last
-/// hit, and all of them together mostly read the hash once.
+/// hit, and all of them together mostly read the hash once. If they do not, the fields get an index.
 pub struct FieldFinder<'v, 'a> {
     hash: HashRef<'v, 'a>,
     /// The fields behind the last hit, if the hash is packed.
     rest: Option<FieldIter<'a>>,
+    /// How many searches have begun again at the first field.
+    restarts: u32,
+    index: Option<hashbrown::HashMap<&'a [u8], HashField<'a>>>,
 }
 
 impl<'a> FieldFinder<'_, 'a> {
@@ -284,11 +293,23 @@ impl<'a> FieldFinder<'_, 'a> {
     }
 
     fn find(&mut self, name: &[u8]) -> Option<(&'a [u8], Option<u64>)> {
+        /// So many passes cost about as much as the index.
+        const RESTARTS_MAX: u32 = 8;
         let Some(rest) = &mut self.rest else {
             return self.hash.find(name);
         };
+        if self.restarts == RESTARTS_MAX {
+            let index = (self.index).get_or_insert_with(|| {
+                self.hash
+                    .fields()
+                    .map(|field| (field.name, field))
+                    .collect()
+            });
+            return index.get(name).map(|field| (field.value, field.ttl_at));
+        }
         let behind = rest.left;
         let field = rest.seek(name, 0).or_else(|| {
+            self.restarts += 1;
             *rest = self.hash.fields();
             rest.seek(name, behind)
         })?;

@@ -15,6 +15,7 @@
 
 use std::ops::Range;
 
+use super::fingerprints::{ChunkName, Fingerprint};
 use super::{Chunks, End};
 use crate::store::blocks::{PoolWriter, Reader};
 use crate::store::btree::LeafEntry;
@@ -272,6 +273,30 @@ impl Chunk {
         show: impl FnOnce(ElementRun<'_>) -> T,
     ) -> T {
         self.with_bytes(reader, |bytes| show(self.elements(bytes)))
+    }
+
+    /// Like [`Chunk::with_run`], but returns `None` if the chunk is known to have no element with this fingerprint.
+    #[inline]
+    pub(super) fn search<T>(
+        &self,
+        reader: &Reader<'_>,
+        sought: Fingerprint,
+        show: impl FnOnce(ElementRun<'_>) -> T,
+    ) -> Option<T> {
+        let Some(stored) = self.compressed(reader) else {
+            return Some(show(self.run(reader)));
+        };
+        let name = ChunkName::of(reader, stored, self.is_tagged());
+        let has = name.has(sought);
+        if has == Some(false) {
+            return None;
+        }
+        let plain = reader.try_expand(stored).unwrap_or_default();
+        let left = self.left_of(&plain);
+        if has.is_none() {
+            name.remember(self.elements(&plain), self.len());
+        }
+        Some(show(self.elements(left)))
     }
 
     /// The bytes of the run.

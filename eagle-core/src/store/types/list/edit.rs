@@ -6,6 +6,7 @@
 use smallvec::SmallVec;
 
 use super::chunk::Chunk;
+use super::fingerprints::Fingerprint;
 use super::packed::Packed;
 use super::read::{ChunkPlace, ElementPlace, ListRef};
 use super::{Chunks, End, Large, ListForm, Piece, Popped};
@@ -16,12 +17,12 @@ use crate::store::dash::WordsMut;
 use crate::store::encoding::compressed::Content;
 use crate::store::encoding::number::Sought;
 use crate::store::encoding::run::{self, ElementRun};
-use crate::store::entry::Ttl;
+use crate::store::entry::{Text, Ttl};
 use crate::store::error::StoreError;
 use crate::store::keyspace::Keyspace;
 use crate::store::types::chunked::Chunked;
 
-/// If LREM changes more chunks than this, it compresses them again at once.
+/// LREM stores at most this many of the compressed chunks that it changes plain. More could take several times the list's memory.
 const EXPANDED_CHUNKS_MAX: usize = 16;
 
 impl Change<'_, '_> {
@@ -42,8 +43,11 @@ impl Change<'_, '_> {
             ListForm::Large(large) => {
                 let len = large.len(&reader) + elements.len() as u64;
                 let limits = self.keyspace.settings().list_limits();
-                large.push(&mut self.writer, elements, end, &limits)?;
-                if self.compresses_closed(Content::ListChunk) {
+                let compressing = self
+                    .compresses_closed(Content::ListChunk)
+                    .then_some(self.keyspace);
+                large.push(&mut self.writer, elements, end, &limits, compressing)?;
+                if compressing.is_some() {
                     // With the element that was outermost before, whose chunk may have gone into the tree.
                     let (count, last) = (elements.len() as u128, u128::from(len - 1));
                     self.compress_written_chunks(
@@ -331,10 +335,9 @@ impl Change<'_, '_> {
         from: End,
     ) -> Result<u64, StoreError> {
         let reader = self.writer.reader();
-        let value = Sought::new(value);
         match ListForm::read(&reader, &here.blob)? {
             ListForm::Packed(Packed { run, len }) => {
-                let Some(kept) = without(run, len, value, count_max, from) else {
+                let Some(kept) = without(run, len, Sought::new(value), count_max, from) else {
                     return Ok(0);
                 };
                 let parts = (
@@ -361,70 +364,51 @@ impl Change<'_, '_> {
         }
     }
 
+    /// Changes each chunk before it reads the next. If all elements go, the caller must remove the key.
     fn remove_equal_large(
         &mut self,
         large: Large,
-        value: Sought<'_>,
+        value: &[u8],
         count_max: u64,
         from: End,
         total: u64,
     ) -> Result<u64, StoreError> {
-        let reader = self.writer.reader();
+        let (sought, fingerprint) = (Sought::new(value), Fingerprint::of(Text::Bytes(value)));
         let limits = self.keyspace.settings().list_limits();
-        // What is left of the chunks that lose elements, by the index at which they begin.
-        let mut changed: Vec<(u64, Piece)> = Vec::new();
-        let mut removed = 0;
-        let mut index = match from {
-            End::Head => 0,
-            End::Tail => total,
-        };
-        while removed < count_max {
-            let at = match from {
-                End::Head if index < total => index,
-                End::Tail if index > 0 => index - 1,
-                _ => break,
+        // `passed` counts the elements that were searched, including those that were removed.
+        let (mut passed, mut removed, mut expanded) = (0, 0, 0);
+        while removed < count_max && passed < total {
+            let index = match from {
+                End::Head => passed - removed,
+                End::Tail => total - passed - 1,
             };
-            let Some(spot) = large.locate(&reader, at) else {
+            let reader = self.writer.reader();
+            let Some(spot) = large.locate(&reader, index) else {
                 break;
             };
-            let start = at - spot.offset as u64;
             let (len, left) = (spot.chunk.len(), count_max - removed);
-            if let Some(kept) = spot
-                .chunk
-                .with_run(&reader, |run| without(run, len, value, left, from))
-            {
-                removed += (len - kept.len) as u64;
-                changed.push((start, kept));
-            }
-            index = match from {
-                End::Head => start + spot.chunk.len() as u64,
-                End::Tail => start,
+            passed += len as u64;
+            let rest = |run: ElementRun<'_>| without(run, len, sought, left, from);
+            let Some(kept) = spot.chunk.search(&reader, fingerprint, rest).flatten() else {
+                continue;
             };
-        }
-        if removed == total {
-            // The caller removes the key.
-            return Ok(removed);
-        }
-        // From the back to the front, so that the indices hold.
-        changed.sort_unstable_by_key(|(start, _)| std::cmp::Reverse(*start));
-        // Storing many chunks plain could take several times the list's memory.
-        let (are_many, keyspace) = (changed.len() > EXPANDED_CHUNKS_MAX, self.keyspace);
-        for (start, kept) in changed {
-            let reader = self.writer.reader();
-            if let Some(spot) = large.locate(&reader, start) {
-                let pieces = match kept.len > 0 && limits.allow(kept.len, kept.bytes.len()) {
-                    true => vec![kept],
-                    false => Piece::all_of(ElementRun::new(&kept.bytes), &limits),
-                };
-                let at_once =
-                    self.compressing_changed(Content::ListChunk, spot.chunk.is_compressed());
-                let compressing =
-                    at_once.or((are_many && spot.chunk.is_compressed()).then_some(keyspace));
-                if compressing.is_none() {
-                    Large::note_expanded(&mut self.writer, &spot.chunk);
-                }
-                large.replace(&mut self.writer, &spot, &pieces, compressing)?;
+            removed += (len - kept.len) as u64;
+            if removed == total {
+                break;
             }
+            let pieces = match kept.len > 0 && limits.allow(kept.len, kept.bytes.len()) {
+                true => vec![kept],
+                false => Piece::all_of(ElementRun::new(&kept.bytes), &limits),
+            };
+            let is_compressed = spot.chunk.is_compressed();
+            let stays_compressed = is_compressed && expanded == EXPANDED_CHUNKS_MAX;
+            let compressing = (self.compressing_changed(Content::ListChunk, is_compressed))
+                .or(stays_compressed.then_some(self.keyspace));
+            if compressing.is_none() && !pieces.is_empty() {
+                Large::note_expanded(&mut self.writer, &spot.chunk);
+                expanded += usize::from(is_compressed);
+            }
+            large.replace(&mut self.writer, &spot, &pieces, compressing)?;
         }
         Ok(removed)
     }

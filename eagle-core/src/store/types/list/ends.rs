@@ -10,18 +10,20 @@ use crate::store::dash::{Words, WordsMut};
 use crate::store::encoding::run::{self, element_bytes};
 use crate::store::entry::Text;
 use crate::store::error::StoreError;
+use crate::store::keyspace::Keyspace;
 
 /// A push expands a compressed chunk of at most this size. Otherwise it begins a new chunk, so that less is compressed again.
 const EXPANDED_BYTES_MAX: usize = 1024;
 
 impl Large {
-    /// Adds elements at an end, one after another, the last of them outermost.
+    /// Adds elements at an end, one after another, the last of them outermost. With `compressing`, the chunks that they fill are compressed.
     pub(super) fn push(
         self,
         writer: &mut PoolWriter<'_, '_>,
         elements: &[&[u8]],
         end: End,
         limits: &Limits,
+        compressing: Option<&Keyspace>,
     ) -> Result<(), StoreError> {
         let mut rest = elements;
         if let Some(chunk) = self.end(writer, end) {
@@ -40,7 +42,10 @@ impl Large {
                 let at = Large::fitted(writer, &chunk)?;
                 self.shelve(writer, at, end)?;
             }
-            let at = piece.write(writer, capacity, end.other())?;
+            let at = match compressing.filter(|_| !rest.is_empty()) {
+                Some(_) => piece.write_tight(writer, compressing)?.b,
+                None => piece.write(writer, capacity, end.other())?,
+            };
             self.set_end(writer, end, at)?;
         }
         Ok(())

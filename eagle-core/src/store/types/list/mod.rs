@@ -22,6 +22,7 @@ mod compressed;
 pub(in crate::store) mod edit;
 mod ends;
 pub(super) mod entry;
+mod fingerprints;
 #[cfg(test)]
 pub(super) mod laws;
 mod packed;

@@ -1,6 +1,7 @@
 //! Reading a list, by position and from either end.
 
 use super::chunk::Chunk;
+use super::fingerprints::Fingerprint;
 use super::packed::Packed;
 use super::{Chunks, End, Large, ListForm};
 use crate::store::blocks::Reader;
@@ -199,7 +200,8 @@ impl<'v> ListRef<'v> {
     }
 }
 
-/// Iterator over the elements of a list, towards one of its ends.
+/// A walk over the elements of a list, towards one of its ends. It lends each element only for a call, so it keeps no memory for the
+/// compressed chunks that it has passed.
 pub struct ListIter<'v> {
     reader: Reader<'v>,
     towards: End,
@@ -209,65 +211,51 @@ pub struct ListIter<'v> {
     key: Option<ReadKey<'v>>,
 }
 
-impl<'v> ListIter<'v> {
-    /// The elements as they are stored, so that no digits need to be kept for those that are numbers.
+impl ListIter<'_> {
+    /// Shows the elements until `show` returns false. Returns whether it never has.
     #[inline]
-    pub fn texts(mut self) -> impl Iterator<Item = Text<'v>> {
-        std::iter::from_fn(move || self.next_text())
-    }
-
-    /// Shows the next `count` elements. Unlike the iterator, it keeps no memory for the compressed chunks that it has passed.
-    #[inline]
-    pub fn show_texts(mut self, mut count: u64, mut show: impl FnMut(Text<'_>)) {
+    pub fn show_while(mut self, mut show: impl FnMut(Text<'_>) -> bool) -> bool {
         let (reader, towards) = (self.reader, self.towards);
-        // Returns whether more elements are wanted.
-        let mut show_run = |mut run: ElementRun<'_>| {
-            while count > 0
-                && let Some(element) = take(&mut run, towards)
-            {
-                show(element);
-                count -= 1;
-            }
-            count > 0
-        };
+        let mut show_run =
+            |mut run: ElementRun<'_>| std::iter::from_fn(|| take(&mut run, towards)).all(&mut show);
         let mut goes_on = show_run(self.run);
         while goes_on && let Some(chunk) = self.next_chunk() {
             goes_on = chunk.with_run(&reader, &mut show_run);
         }
+        goes_on
     }
 
-    /// For each element, whether it is `element`.
+    /// Shows the next `count` elements.
     #[inline]
-    pub fn matches(mut self, element: &[u8]) -> impl Iterator<Item = bool> {
-        let (sought, backwards) = (Sought::new(element), self.towards.other());
-        // The answers for a compressed chunk, the next one last. The chunk's elements are not kept.
-        let mut ahead = Vec::new();
-        std::iter::from_fn(move || {
-            loop {
-                let answer = take(&mut self.run, self.towards).map(|text| sought.is(text));
-                if let Some(answer) = answer.or_else(|| ahead.pop()) {
-                    return Some(answer);
-                }
-                match self.next_chunk()? {
-                    chunk if chunk.is_compressed() => chunk.with_run(&self.reader, |mut run| {
-                        ahead.extend(
-                            std::iter::from_fn(|| take(&mut run, backwards))
-                                .map(|text| sought.is(text)),
-                        );
-                    }),
-                    chunk => self.run = chunk.run(&self.reader),
-                }
-            }
-        })
+    pub fn show_texts(self, mut count: u64, mut show: impl FnMut(Text<'_>)) {
+        if count > 0 {
+            self.show_while(|element| {
+                show(element);
+                count -= 1;
+                count > 0
+            });
+        }
     }
 
-    #[inline(always)]
-    fn next_text(&mut self) -> Option<Text<'v>> {
-        loop {
-            if let Some(element) = take(&mut self.run, self.towards) {
-                return Some(element);
+    /// Searches the next `count` elements for `element`. Calls `found` with the number of elements before each match, until it returns false.
+    pub fn search(mut self, element: &[u8], count: u64, mut found: impl FnMut(u64) -> bool) {
+        let (reader, towards, sought) = (self.reader, self.towards, Sought::new(element));
+        // Returns the number of elements up to the end of the run, unless the search ends in it.
+        let mut search = |mut run: ElementRun<'_>, mut passed: u64| {
+            while let Some(text) = take(&mut run, towards) {
+                if passed == count || sought.is(text) && !found(passed) {
+                    return None;
+                }
+                passed += 1;
             }
-            self.run = self.next_chunk()?.run(&self.reader);
+            Some(passed)
+        };
+        let (mut next, fingerprint) = (search(self.run, 0), Fingerprint::of(Text::Bytes(element)));
+        while let Some(passed) = next.filter(|passed| *passed < count)
+            && let Some(chunk) = self.next_chunk()
+        {
+            let searched = chunk.search(&reader, fingerprint, |run| search(run, passed));
+            next = searched.unwrap_or(Some(passed + chunk.len() as u64));
         }
     }
 
@@ -311,11 +299,17 @@ fn take<'r>(run: &mut ElementRun<'r>, towards: End) -> Option<Text<'r>> {
     }
 }
 
+/// It keeps every chunk that it has decompressed.
+#[cfg(test)]
 impl<'v> Iterator for ListIter<'v> {
     type Item = &'v [u8];
 
-    #[inline]
     fn next(&mut self) -> Option<&'v [u8]> {
-        Some(spelled(self.reader.guard, self.next_text()?))
+        loop {
+            if let Some(element) = take(&mut self.run, self.towards) {
+                return Some(spelled(self.reader.guard, element));
+            }
+            self.run = self.next_chunk()?.run(&self.reader);
+        }
     }
 }

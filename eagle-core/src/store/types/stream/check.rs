@@ -17,7 +17,7 @@ use crate::store::checker::{Checker, Found, TreeWalk};
 use crate::store::dash::layout::NodeRef;
 use crate::store::dash::{Words, verify};
 use crate::store::root::VERSION_ARRAYS;
-use crate::sync::scratch;
+use crate::sync::scratch::ReadScope;
 
 impl Checker<'_> {
     /// A stream that an entry refers to.
@@ -204,9 +204,9 @@ impl Checker<'_> {
 
     /// The nodes of a stream: entries that live, and the first and last id.
     fn nodes(&mut self, header: u64, whole: bool) -> Vec<(u32, StreamId, StreamId)> {
-        let (mut all, mark) = (Vec::new(), scratch::mark());
+        let mut all = Vec::new();
         for entry in self.tree(header, whole) {
-            scratch::rewind(mark);
+            let _scope = ReadScope::begin();
             let head = NodeHead::read(&self.reader, entry.b);
             self.reach(entry.b, head.stored_bytes() as u64);
             if entry.a != head.first.ms {

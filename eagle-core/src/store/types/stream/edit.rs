@@ -17,6 +17,7 @@ use crate::store::entry::{Encoding, Ttl, TypeCode};
 use crate::store::error::StoreError;
 use crate::store::keyspace::compression::ReadKey;
 use crate::store::types::chunked::Chunked;
+use crate::sync::scratch::ReadScope;
 
 /// A stream that is being changed.
 pub struct StreamEdit<'e, 'v, 'a> {
@@ -229,6 +230,7 @@ impl<'a> StreamEdit<'_, '_, 'a> {
     }
 
     fn delete_one(&mut self, id: StreamId) -> Result<bool, StoreError> {
+        let _scope = ReadScope::begin();
         let reader = self.change.writer.reader();
         let nodes = self.nodes();
         let writer = &mut self.change.writer;

@@ -2,7 +2,7 @@
 
 use super::id::StreamId;
 use super::index::{Index, Walk};
-use super::node::{Live, Node, NodeEntry, NodeHead, StreamEntry};
+use super::node::{Node, NodeEntry, NodeHead, StreamEntry};
 use super::{
     ADDED_AT, DELIVERED_AT, DELIVERIES_AT, FIRST_AT, LAST_AT, LEN_AT, MAX_DELETED_AT,
     PENDING_CONSUMER_AT, READ_AT, SEEN_AT, TABLE_AT, TABLE_LEN_AT, TREE_AT, active_ms, load_id,
@@ -11,6 +11,7 @@ use crate::store::blocks::{Blob, Reader};
 use crate::store::dash::layout::NodeRef;
 use crate::store::dash::{Words, table, walk};
 use crate::store::keyspace::compression::ReadKey;
+use crate::sync::scratch::ReadScope;
 
 /// A stream. Wants the slot locked, and is valid until the stream changes.
 #[derive(Clone, Copy)]
@@ -80,19 +81,28 @@ impl<'a> StreamRef<'a> {
         self.nodes().len(&self.reader)
     }
 
-    /// The nodes, first to last.
+    /// The nodes, first to last. It keeps every node that it has decompressed.
+    #[cfg(test)]
     pub fn iter_nodes(&self) -> impl Iterator<Item = StreamNode<'a>> + use<'a> {
-        self.nodes_from(StreamId::MIN)
-    }
-
-    /// The nodes whose [id](StreamNode::id) is `from` or higher, first to last.
-    pub fn nodes_from(&self, from: StreamId) -> impl Iterator<Item = StreamNode<'a>> + use<'a> {
         let reader = self.reader;
-        self.heads_from(from)
+        self.heads_from(StreamId::MIN)
             .map(move |head| StreamNode(head.open(&reader)))
     }
 
-    /// The ids of all nodes. Unlike [`StreamRef::iter_nodes`], it expands no compressed node.
+    /// Shows the nodes whose [id](StreamNode::id) is `from` or higher, each in a [`ReadScope`], until `show` returns false. Returns whether
+    /// it never has.
+    pub fn show_nodes(
+        &self,
+        from: StreamId,
+        mut show: impl FnMut(&StreamNode<'_>) -> bool,
+    ) -> bool {
+        self.heads_from(from).all(|head| {
+            let _scope = ReadScope::begin();
+            show(&StreamNode(head.open(&self.reader)))
+        })
+    }
+
+    /// The ids of all nodes. It expands no compressed node.
     pub fn node_ids(&self) -> impl Iterator<Item = StreamId> + use<'a> {
         self.heads_from(StreamId::MIN).map(|head| head.first)
     }
@@ -103,82 +113,114 @@ impl<'a> StreamRef<'a> {
         std::iter::from_fn(move || Some(NodeHead::read(&reader, walk.next(&reader)?)))
     }
 
-    /// The entries from `from` to `to`, first to last.
+    /// Shows the entries from `from` to `to`, first to last, until `show` returns false. Each node is read in a [`ReadScope`].
+    pub fn show_range(
+        &self,
+        from: StreamId,
+        to: StreamId,
+        mut show: impl FnMut(&StreamEntry<'_>) -> bool,
+    ) {
+        let (mut stream, reader) = (*self, self.reader);
+        let mut walk = self.nodes().behind(&reader, from);
+        // The node that `from` falls in begins before it, unless all begin behind it.
+        walk.previous(&reader);
+        let mut goes_on = from <= to;
+        while goes_on && let Some(at) = walk.next(&reader) {
+            let _scope = ReadScope::begin();
+            let mut entries = stream.open(at).live().filter(|entry| entry.id >= from);
+            goes_on = entries.all(|entry| entry.id <= to && show(&shown(&entry)) && entry.id < to);
+        }
+    }
+
+    /// Like [`StreamRef::show_range`], from `to` back to `from`.
+    pub fn show_range_back(
+        &self,
+        from: StreamId,
+        to: StreamId,
+        mut show: impl FnMut(&StreamEntry<'_>) -> bool,
+    ) {
+        let (mut stream, reader) = (*self, self.reader);
+        let mut walk: Walk = self.nodes().behind(&reader, to);
+        let (mut goes_on, mut entries) = (from <= to, Vec::new());
+        while goes_on && let Some(at) = walk.previous(&reader) {
+            let _scope = ReadScope::begin();
+            let node = stream.open(at);
+            let found = node.live().take_while(|entry| entry.id <= to);
+            entries.extend(
+                found
+                    .filter(|entry| entry.id >= from)
+                    .map(|entry| shown(&entry)),
+            );
+            goes_on = entries.drain(..).rev().all(|entry| show(&entry)) && node.first > from;
+        }
+    }
+
+    /// The entries that [`StreamRef::show_range`] shows.
+    #[cfg(test)]
     pub fn range(
         &self,
         from: StreamId,
         to: StreamId,
     ) -> impl Iterator<Item = StreamEntry<'a>> + use<'a> {
-        let (mut stream, reader) = (*self, self.reader);
-        let mut walk = self.nodes().behind(&reader, from);
-        // The node that `from` falls in begins before it, unless all begin behind it.
-        walk.previous(&reader);
-        let mut node: Option<Live<'a>> = None;
-        let mut ended = from > to;
-        std::iter::from_fn(move || {
-            while !ended {
-                let Some(entries) = &mut node else {
-                    let Some(at) = walk.next(&reader) else { break };
-                    node = Some(stream.open(at).live());
-                    continue;
-                };
-                match entries.next() {
-                    Some(entry) if entry.id > to => ended = true,
-                    Some(entry) if entry.id < from => {}
-                    Some(entry) => return Some(shown(&entry)),
-                    None => node = None,
-                }
-            }
-            None
-        })
+        let (stream, mut ids) = (*self, Vec::new());
+        self.show_range(from, to, |entry| {
+            ids.push(entry.id);
+            true
+        });
+        ids.into_iter().map(move |id| stream.get(id).unwrap())
     }
 
-    /// The entries from `to` back to `from`, last to first.
+    /// The entries that [`StreamRef::show_range_back`] shows.
+    #[cfg(test)]
     pub fn range_back(
         &self,
         from: StreamId,
         to: StreamId,
     ) -> impl Iterator<Item = StreamEntry<'a>> + use<'a> {
-        let (mut stream, reader) = (*self, self.reader);
-        let mut walk: Walk = self.nodes().behind(&reader, to);
-        let mut entries: Vec<StreamEntry<'a>> = Vec::new();
-        let mut ended = from > to;
-        std::iter::from_fn(move || {
-            loop {
-                if let Some(entry) = entries.pop() {
-                    return Some(entry);
-                }
-                if ended {
-                    return None;
-                }
-                let node = stream.open(walk.previous(&reader)?);
-                ended = node.first <= from;
-                let range = from..=to;
-                let found = node.live().map(|entry| shown(&entry));
-                entries.extend(found.filter(|entry| range.contains(&entry.id)));
-            }
-        })
+        let (stream, mut ids) = (*self, Vec::new());
+        self.show_range_back(from, to, |entry| {
+            ids.push(entry.id);
+            true
+        });
+        ids.into_iter().map(move |id| stream.get(id).unwrap())
     }
 
-    /// The entry with this id.
+    /// The entry with this id. A caller that asks for many must read each in a [`ReadScope`].
     pub fn get(&self, id: StreamId) -> Option<StreamEntry<'a>> {
         let at = self.nodes().floor(&self.reader, id)?;
         let entry = { *self }.open(at).find(id)?;
         Some(shown(&entry))
     }
 
+    /// Whether there is an entry with this id.
+    pub fn has(&self, id: StreamId) -> bool {
+        let _scope = ReadScope::begin();
+        self.get(id).is_some()
+    }
+
     /// The id of the first entry there is.
     pub fn first_entry_id(&self) -> Option<StreamId> {
-        self.range(StreamId::MIN, StreamId::MAX)
-            .next()
-            .map(|entry| entry.id)
+        self.first_entry_id_from(StreamId::MIN)
+    }
+
+    /// The lowest id of an entry that is not below `from`.
+    pub fn first_entry_id_from(&self, from: StreamId) -> Option<StreamId> {
+        let mut first = None;
+        self.show_range(from, StreamId::MAX, |entry| {
+            first = Some(entry.id);
+            false
+        });
+        first
     }
 
     /// The id of the last entry there is.
     pub fn last_entry_id(&self) -> Option<StreamId> {
-        self.range_back(StreamId::MIN, StreamId::MAX)
-            .next()
-            .map(|entry| entry.id)
+        let mut last = None;
+        self.show_range_back(StreamId::MIN, StreamId::MAX, |entry| {
+            last = Some(entry.id);
+            false
+        });
+        last
     }
 
     /// Number of groups.

@@ -1,5 +1,6 @@
 //! Reading a sorted set, and the sorted-set operations of a view.
 
+use smallvec::SmallVec;
 use std::ops::Range;
 
 use super::add::{AddRule, Added};
@@ -28,15 +29,12 @@ pub struct ZsetRef<'v, 'a> {
     form: ZsetForm<'a>,
 }
 
-/// The most members that [`ZsetRef::scores`] looks up together.
-pub const SOUGHT_MAX: usize = 16;
-
 /// The hash of a member's name, which is the same in all sorted sets of a keyspace.
 #[derive(Clone, Copy, Debug)]
 pub struct MemberHash(pub(super) Hash);
 
 impl<'a> View<'a> {
-    /// Hashes a member for [`ZsetRef::scores`].
+    /// Hashes a member for [`ZsetRef::scores_of_hashed`].
     #[inline]
     pub fn member_hash(&self, member: &[u8]) -> MemberHash {
         MemberHash(self.keyspace().hasher().hash(member))
@@ -174,15 +172,33 @@ impl<'a> ZsetRef<'_, 'a> {
         self.read(None, |reader, form| form.score(reader, member))
     }
 
-    /// The scores of at most [`SOUGHT_MAX`] members, in their order. In a large set their cache misses overlap.
-    pub fn scores(&self, members: &[(&[u8], MemberHash)]) -> [Option<f64>; SOUGHT_MAX] {
-        assert!(members.len() <= SOUGHT_MAX, "more members than scores");
-        self.read([None; SOUGHT_MAX], |reader, form| match form {
-            ZsetForm::Packed(packed) | ZsetForm::Dense(packed) => {
-                std::array::from_fn(|i| packed.find(members.get(i)?.0))
-            }
-            ZsetForm::Sorted(sorted) => sorted.scores(reader, members),
-        })
+    /// The scores of members, in their order. For many members this is faster than [`ZsetRef::score`].
+    pub fn scores(&self, members: &[&[u8]]) -> Vec<Option<f64>> {
+        if let ZsetForm::Packed(packed) | ZsetForm::Dense(packed) = self.form {
+            return packed.find_all(members.iter().copied());
+        }
+        let hashed = members
+            .iter()
+            .map(|name| (*name, self.at.view.member_hash(name)));
+        self.scores_of_hashed(&SmallVec::<_, 16>::from_iter(hashed))
+    }
+
+    /// The same for members that are sought in several sets.
+    pub fn scores_of_hashed(&self, members: &[(&[u8], MemberHash)]) -> Vec<Option<f64>> {
+        let scores = self.read(None, |reader, form| {
+            Some(match form {
+                ZsetForm::Packed(packed) | ZsetForm::Dense(packed) => {
+                    packed.find_all(members.iter().map(|(name, _)| *name))
+                }
+                ZsetForm::Sorted(sorted) => sorted.scores(reader, members),
+            })
+        });
+        scores.unwrap_or_else(|| vec![None; members.len()])
+    }
+
+    /// Whether the set is stored in one piece, so that finding a member passes over those before it.
+    pub fn is_sequential(&self) -> bool {
+        !matches!(self.form, ZsetForm::Sorted(_))
     }
 
     /// The rank of `member`.
@@ -204,14 +220,13 @@ impl<'a> ZsetRef<'_, 'a> {
         let (reader, form) = self.locked();
         let (start, end) = match form {
             ZsetForm::Packed(packed) | ZsetForm::Dense(packed) => {
-                let count = |before: &dyn Fn(u64) -> bool| {
-                    let scores = packed.scores().map(order_key);
-                    scores.take_while(|&key| before(key)).count() as u64
-                };
-                (
-                    count(&|key| range.is_above(key)),
-                    count(&|key| range.reaches(key)),
-                )
+                let keys = packed
+                    .scores()
+                    .map(order_key)
+                    .take_while(|key| range.is_above(*key) || range.reaches(*key));
+                keys.fold((0, 0), |(start, end), key| {
+                    (start + u64::from(range.is_above(key)), end + 1)
+                })
             }
             ZsetForm::Sorted(sorted) => {
                 let rank = |before: &dyn Fn(u64) -> bool| {

@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use super::read::{MemberHash, SOUGHT_MAX};
+use super::read::MemberHash;
 use crate::store::blocks::{Blob, Draft, PoolWriter, Reader};
 use crate::store::btree::{Build, Cursor, LeafEntry, Order, Tree};
 use crate::store::dash::hash::Hash;
@@ -20,6 +20,9 @@ pub(in crate::store) const ZSET_HEADER_BYTES: usize = 40;
 /// Prefetching is used only for sorted sets with at least this many members. A smaller set is mostly in the processor's cache already, so
 /// prefetching would only cost time.
 const PREFETCHED_LEN_MIN: u64 = if cfg!(test) { 16 } else { 32_768 };
+
+/// The cache misses of this many members overlap.
+const SOUGHT_MAX: usize = 16;
 
 /// The tree of a sorted set: by score, then by member.
 pub(in crate::store) struct Ranks;
@@ -125,15 +128,16 @@ impl Sorted {
         self,
         reader: &Reader<'_>,
         members: &[(&[u8], MemberHash)],
-    ) -> [Option<f64>; SOUGHT_MAX] {
-        let root = self.root(reader);
-        if members.len() > 1 && self.len(reader) >= PREFETCHED_LEN_MIN {
-            table::prefetch(reader, root, members.iter().map(|(_, hash)| hash.0));
-        }
-        let mut scores = [None; SOUGHT_MAX];
-        for (score, (name, hash)) in scores.iter_mut().zip(members) {
-            let read = |record| Some(Member(Blob::of_key(reader, record, name)?).score(reader));
-            *score = table::find_by(reader, root, hash.0, read).map(|(_, score)| score);
+    ) -> Vec<Option<f64>> {
+        let (root, mut scores) = (self.root(reader), Vec::with_capacity(members.len()));
+        for wave in members.chunks(SOUGHT_MAX) {
+            if wave.len() > 1 && self.len(reader) >= PREFETCHED_LEN_MIN {
+                table::prefetch(reader, root, wave.iter().map(|(_, hash)| hash.0));
+            }
+            scores.extend(wave.iter().map(|(name, hash)| {
+                let read = |record| Some(Member(Blob::of_key(reader, record, name)?).score(reader));
+                table::find_by(reader, root, hash.0, read).map(|(_, score)| score)
+            }));
         }
         scores
     }

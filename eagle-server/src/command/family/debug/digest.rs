@@ -56,8 +56,8 @@ pub(super) fn of_databases(
         view.for_each(db, &mut |entry| {
             let mut digest = Digest::default();
             digest.mix(entry.key());
-            let mix = || mix_value(&mut digest, view, db, entry, dialect);
-            outcome = outcome.and(view.read_briefly(mix, std::convert::identity));
+            let _scope = eagle_core::store::ReadScope::begin();
+            outcome = outcome.and(mix_value(&mut digest, view, db, entry, dialect));
             whole.add_part(digest);
         });
         outcome?;

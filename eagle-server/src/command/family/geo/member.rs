@@ -4,6 +4,7 @@ use super::geohash::{Degrees, Point};
 use super::shape::distance;
 use super::{coordinate_text, distance_text, metres};
 use crate::command::family::zset::add::add_members;
+use crate::command::family::zset::score::scores;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
@@ -148,8 +149,7 @@ fn geohash(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let key = args.word()?;
     let zset = cx.noted(cx.view.zset(cx.db(), key))?;
     cx.out.array(args.len());
-    for member in args.rest() {
-        let score = zset.and_then(|zset| zset.score(member));
+    for score in scores(zset.as_ref(), args.rest()) {
         cx.out
             .bulk_or_null(score.map(|score| Point::of_score(score).standard_hash()));
     }
@@ -174,8 +174,8 @@ fn geopos(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let key = args.word()?;
     let zset = cx.noted(cx.view.zset(cx.db(), key))?;
     cx.out.array(args.len());
-    for member in args.rest() {
-        match zset.and_then(|zset| zset.score(member)) {
+    for score in scores(zset.as_ref(), args.rest()) {
+        match score {
             Some(score) => write_point(cx.out, cx.config.dialect(), Point::of_score(score)),
             None => cx.out.null_array(),
         }

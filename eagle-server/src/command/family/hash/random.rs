@@ -3,7 +3,9 @@
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
-use crate::command::request::sample::{Draw, REPLY_BYTES_MAX, REPLY_TOO_LONG, distinct_pairs};
+use crate::command::request::sample::{
+    Draw, REPLY_BYTES_MAX, REPLY_TOO_LONG, distinct_pairs, drawing,
+};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
 use eagle_core::resp::{Protocol, Writer};
 
@@ -48,11 +50,17 @@ fn hrandfield(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         with_values: draw.with_values,
     };
     let rng = &mut rand::random::<u64>;
+    let mut random = drawing(
+        draw.count,
+        hash.is_sequential(),
+        || hash.iter(),
+        || hash.random(rng),
+    );
     if draw.repeat {
         let start = reply.out.len();
         reply.begin(draw.count);
         for _ in 0..draw.count {
-            reply.push(hash.random(rng));
+            reply.push(random());
             if reply.out.has_overflowed() {
                 break;
             }
@@ -63,8 +71,13 @@ fn hrandfield(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return Ok(Flow::Done);
     }
     reply.begin(draw.count.min(len));
-    let (all, random) = (|| hash.iter(), || hash.random(rng));
-    distinct_pairs(draw.count, len, all, random, |pair| reply.push(pair));
+    distinct_pairs(
+        draw.count,
+        len,
+        || hash.iter(),
+        random,
+        |pair| reply.push(pair),
+    );
     Ok(Flow::Done)
 }
 

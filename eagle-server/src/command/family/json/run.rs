@@ -209,6 +209,7 @@ pub(super) fn mget(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let (keys, path) = args.rest().split_at(args.len() - 1);
     cx.out.array(keys.len());
     for key in keys {
+        let _scope = eagle_core::store::ReadScope::begin();
         let found = cx.view.json(cx.db(), key);
         cx.note_lookup(!matches!(found, Ok(None)));
         let found = match found {
@@ -229,6 +230,7 @@ pub(super) fn mset(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         ));
     }
     for words in args.rest().chunks(3) {
+        let _scope = eagle_core::store::ReadScope::begin();
         change(cx, words[0], &words[1..], command::set_of_many)?;
     }
     cx.reply_ok()

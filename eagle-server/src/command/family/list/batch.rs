@@ -7,11 +7,12 @@ use crate::command::request::blocking::{self, Block, Nothing, Served};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::forwarding::{Forwarding, Timeout};
+use crate::command::request::lookup::write_text;
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
 use crate::session::Awaited;
 use eagle_base::clock::steady_ms;
 use eagle_base::config::special::EventClasses;
-use eagle_core::store::{End, Kind};
+use eagle_core::store::{End, Kind, Stash};
 
 const COMPLEXITY: &str = "O(N) for N moved elements";
 const KEYS: &[KeySpec] = &[
@@ -141,25 +142,30 @@ impl Batch {
             End::Head => 0,
             End::Tail => len - count,
         };
-        let taken = list.iter_from(first).take(count as usize);
-        let mut elements: Vec<Vec<u8>> = taken.map(<[u8]>::to_vec).collect();
-        if self.from == self.to && !self.keeps_order {
-            elements.reverse();
-        }
-        cx.out.array(elements.len());
-        elements.iter().for_each(|element| cx.out.bulk(element));
+        // The elements in their new order, or from the last to the first.
+        let is_reversed = self.from == self.to && !self.keeps_order;
+        let taken = |is_backwards: bool| match is_backwards == is_reversed {
+            true => list.iter_from(first),
+            false => list.iter_back_from(first + count - 1),
+        };
         // A list that gets its own elements back is never empty in between, so that it keeps its expiry.
         let is_in_place = source == destination && self.from == self.to;
+        let end = match is_in_place && count == len {
+            true => self.to.other(),
+            false => self.to,
+        };
+        let mut elements = Stash::default();
+        taken(end == End::Head).show_texts(count, |element| {
+            elements.push(element.as_bytes(&mut itoa::Buffer::new()))
+        });
+        cx.out.array(count as usize);
+        taken(false).show_texts(count, |element| write_text(cx.out, element));
         if is_in_place && count < len {
             self.pop(cx, source, count)?;
-            push(cx, destination, &elements, self.to)?;
+            push(cx, destination, elements, end)?;
             cx.notify(EventClasses::LIST, push_event(self.to), destination);
         } else {
-            let end = match (is_in_place, self.to) {
-                (true, End::Head) | (false, End::Tail) => End::Tail,
-                (true, End::Tail) | (false, End::Head) => End::Head,
-            };
-            push(cx, destination, &elements, end)?;
+            push(cx, destination, elements, end)?;
             cx.notify(EventClasses::LIST, push_event(self.to), destination);
             self.pop(cx, source, count)?;
         }
@@ -175,22 +181,20 @@ impl Batch {
     }
 }
 
-/// Adds elements at an end, so that they stand in this order. Replicas get a push, which every version knows.
-fn push(
-    cx: &mut Context<'_>,
-    key: &[u8],
-    elements: &[Vec<u8>],
-    end: End,
-) -> Result<(), CommandError> {
+/// Pushes elements at an end, one after another. Replicas get pushes, which every version knows.
+fn push(cx: &mut Context<'_>, key: &[u8], elements: Stash, end: End) -> Result<(), CommandError> {
     let db = cx.db();
-    let mut words: Vec<&[u8]> = vec![b"RPUSH", key];
-    words.extend(elements.iter().map(Vec::as_slice));
-    if end == End::Head {
-        words[0] = b"LPUSH";
-        words[2..].reverse();
+    let name: &[u8] = match end {
+        End::Head => b"LPUSH",
+        End::Tail => b"RPUSH",
+    };
+    if elements.is_long() {
+        cx.view.compress_strings(true);
     }
-    cx.view.list_push(db, key, &words[2..], end)?;
+    elements.try_for_each_batch(|batch| {
+        cx.effects.instead(db, &[&[name, key], batch].concat());
+        cx.view.list_push(db, key, batch, end).map(drop)
+    })?;
     cx.note_grown(key);
-    cx.effects.instead(db, &words);
     Ok(())
 }

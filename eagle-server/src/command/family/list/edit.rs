@@ -84,10 +84,15 @@ fn linsert(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return cx.reply_integer(0);
     };
     let len = list.len();
-    let Some(found) = list.iter().matches(pivot).position(|is_match| is_match) else {
+    let mut found = None;
+    list.iter().search(pivot, len, |index| {
+        found = Some(index);
+        false
+    });
+    let Some(found) = found else {
         return cx.reply_integer(-1);
     };
-    let index = found as u64 + u64::from(behind);
+    let index = found + u64::from(behind);
     if index == len {
         cx.view.list_push(db, key, &[element], End::Tail)?;
     } else {

@@ -84,7 +84,7 @@ fn encoding(cx: &Context<'_>, entry: &KeyInfo<'_>) -> &'static str {
         plain_bytes_min: settings.list_plain_bytes_min.load(Relaxed) as usize,
     };
     let list = cx.view.list(cx.db(), entry.key()).ok().flatten();
-    match list.is_some_and(|list| limits.fit_one_node(list.iter())) {
+    match list.is_some_and(|list| limits.fit_one_node(&list)) {
         true => Encoding::Listpack.name(),
         false => entry.encoding().name(),
     }

@@ -27,14 +27,12 @@ impl Pieces for Elements {
         let list = view.list(db, key)?.ok_or(GONE)?;
         let (mut elements, mut bytes) = (Many::new(out, b"RPUSH", key), 0);
         if self.sent < list.len() {
-            for element in list.iter_from(self.sent) {
-                elements.add(&[element]);
+            list.iter_from(self.sent).show_while(|element| {
+                elements.add(&[element.as_bytes(&mut itoa::Buffer::new())]);
                 self.sent += 1;
                 bytes += element.len() + ELEMENT_BYTES;
-                if bytes >= STEP_BYTES {
-                    break;
-                }
-            }
+                bytes < STEP_BYTES
+            });
         }
         elements.end();
         self.rest = list.len() - self.sent;

@@ -4,6 +4,7 @@ use crate::command::request::args::Args;
 use crate::command::request::args::parse_integer;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
+use crate::command::request::lookup::write_text;
 use crate::command::request::spec::{
     Categories, Command, Docs, Flags, KeyFlags, KeySpec, POPPED_KEY,
 };
@@ -109,9 +110,7 @@ pub(super) fn reply_elements(out: &mut Writer, list: &ListRef<'_>, end: End, cou
         End::Head => list.iter(),
         End::Tail => list.iter_back_from(len - 1),
     };
-    elements
-        .take(count as usize)
-        .for_each(|element| out.bulk(element));
+    elements.show_texts(count, |element| write_text(out, element));
 }
 
 /// Takes up to `count` elements off the list at `key`, which exists, and raises the events of that.

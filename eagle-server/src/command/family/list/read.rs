@@ -135,42 +135,26 @@ fn lpos(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     } else {
         list.iter()
     };
-    let scanned_max = match options.maxlen {
-        0 => usize::MAX,
-        maxlen => maxlen as usize,
-    };
-    let matches = elements
-        .matches(element)
-        .take(scanned_max)
-        .enumerate()
-        .filter(|(_, is_match)| *is_match)
-        .map(|(i, _)| {
-            if backwards {
-                len - 1 - i as u64
-            } else {
-                i as u64
-            }
-        })
-        .skip(options.rank.unsigned_abs() as usize - 1);
-    match options.count {
-        None => match matches.into_iter().next() {
-            Some(index) => cx.out.integer(index as i64),
-            None => cx.out.null(),
-        },
-        Some(count) => {
-            let count_max = if count == 0 {
-                usize::MAX
-            } else {
-                count as usize
-            };
-            let header = cx.out.deferred();
-            let mut found = 0;
-            for index in matches.take(count_max) {
-                cx.out.integer(index as i64);
-                found += 1;
-            }
-            cx.out.finish_array(header, found);
+    let or_all = |number: i64| if number == 0 { len } else { number as u64 };
+    let (count_max, header) = (
+        options.count.map_or(1, or_all),
+        options.count.map(|_| cx.out.deferred()),
+    );
+    let (mut skipped, mut found) = (options.rank.unsigned_abs() - 1, 0);
+    elements.search(element, or_all(options.maxlen), |passed| {
+        if skipped > 0 {
+            skipped -= 1;
+            return true;
         }
+        cx.out
+            .integer(if backwards { len - 1 - passed } else { passed } as i64);
+        found += 1;
+        found < count_max
+    });
+    match header {
+        Some(header) => cx.out.finish_array(header, found as usize),
+        None if found == 0 => cx.out.null(),
+        None => {}
     }
     Ok(Flow::Done)
 }

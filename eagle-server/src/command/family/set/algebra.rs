@@ -8,8 +8,8 @@ use crate::command::request::spec::{
     Categories, Command, Docs, Flags, Handler, KeyFlags, KeySpec, Scope,
 };
 use eagle_base::config::special::EventClasses;
-use eagle_core::store::set_algebra::{difference, intersection, union};
-use eagle_core::store::{SetRef, Text, Ttl};
+use eagle_core::store::set_algebra::{Operand, difference, intersection, union};
+use eagle_core::store::{Text, Ttl};
 use std::collections::HashSet;
 
 const SOURCES_FROM_1: &[KeySpec] = &[KeySpec::range(1, -1, 1, &[KeyFlags::RO, KeyFlags::ACCESS])];
@@ -150,8 +150,8 @@ fn sdiffstore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
 pub(super) fn operands<'v, 'a>(
     cx: &'v Context<'a>,
     keys: &[&'v [u8]],
-) -> Result<Vec<Option<SetRef<'v, 'a>>>, CommandError> {
-    let set = |key: &&'v [u8]| cx.noted(cx.view.set(cx.db(), key));
+) -> Result<Vec<Option<Operand<'v, 'a>>>, CommandError> {
+    let set = |key: &&'v [u8]| cx.noted(Operand::find(&cx.view, cx.db(), key));
     keys.iter().map(set).collect()
 }
 
@@ -159,7 +159,7 @@ pub(super) fn operands<'v, 'a>(
 pub(super) fn distinct_operands<'v, 'a>(
     cx: &'v Context<'a>,
     keys: &[&'v [u8]],
-) -> Result<Vec<Option<SetRef<'v, 'a>>>, CommandError> {
+) -> Result<Vec<Option<Operand<'v, 'a>>>, CommandError> {
     /// Up to this many keys, a linear search for duplicates is faster than a hash set.
     const SEARCHED_MAX: usize = 16;
     let (mut sets, mut seen, mut place) = (operands(cx, keys)?, HashSet::new(), 0);

@@ -8,8 +8,8 @@ use crate::command::request::spec::{
     Categories, Command, Docs, Flags, Handler, KeyFlags, KeySpec, Scope,
 };
 use eagle_core::bits::hyperloglog::{self, REGISTERS};
-use eagle_core::store::SetRef;
-use eagle_core::store::set_algebra::{difference, intersection, union};
+use eagle_core::store::ReadScope;
+use eagle_core::store::set_algebra::{Operand, difference, intersection, union};
 
 /// The common part of the rows.
 const fn counting(name: &'static str, handler: Handler, docs: Docs) -> Command {
@@ -62,7 +62,7 @@ fn sunioncard(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let count = if sets
         .iter()
         .flatten()
-        .any(|set| set.len() >= query.limit as u64)
+        .any(|set| set.size() >= query.limit as u64)
     {
         query.limit
     } else if query.estimates {
@@ -73,12 +73,15 @@ fn sunioncard(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     cx.reply_integer(count.min(query.limit) as i64)
 }
 
-fn estimate_union(sets: &[Option<SetRef<'_, '_>>]) -> usize {
+fn estimate_union(sets: &[Option<Operand<'_, '_>>]) -> usize {
     let mut registers = Box::new([0; REGISTERS]);
     let mut buffer = itoa::Buffer::new();
-    for member in sets.iter().flatten().flat_map(SetRef::iter) {
-        let (register, value) = hyperloglog::register_of(member.as_bytes(&mut buffer));
-        registers[register] = value.max(registers[register]);
+    for set in sets.iter().flatten() {
+        let _scope = ReadScope::begin();
+        for member in set.open().iter() {
+            let (register, value) = hyperloglog::register_of(member.as_bytes(&mut buffer));
+            registers[register] = value.max(registers[register]);
+        }
     }
     hyperloglog::count(&registers) as usize
 }

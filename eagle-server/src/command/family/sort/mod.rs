@@ -1,10 +1,12 @@
 //! SORT and SORT_RO: sort the elements of a list, set or sorted set, and return them or values of other keys.
 //!
-//! `options` parses the arguments, `pattern` looks up the values for BY and GET, `order` compares texts, and this file sorts and replies.
+//! `options` parses the arguments, `pattern` looks up the values for BY and GET, `order` compares texts, `sorter` sorts in
+//! bounded memory, and this file reads the elements and replies.
 
 mod options;
 mod order;
 mod pattern;
+mod sorter;
 
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
@@ -14,14 +16,12 @@ use crate::command::request::spec::{
     BeginSearch, Categories, Command, Docs, Family, FindKeys, Flags, KeyFlags, KeySpec, Scope,
 };
 use eagle_base::config::special::EventClasses;
-use eagle_core::store::{Ttl, ValueType};
+use eagle_core::store::{End, Stash, Ttl, ValueType};
 use eagle_core::text::c_string::c_string;
 use eagle_core::text::double::parse_f64;
 use options::{By, Options};
-use order::TextOrder;
-use pattern::PatternValue;
-use std::borrow::Cow;
-use std::cmp::Ordering;
+use sorter::Sorter;
+use std::ops::Range;
 
 pub const FAMILY: Family = Family {
     name: "sort",
@@ -170,161 +170,160 @@ fn run(cx: &mut Context<'_>, args: Args<'_>, may_store: bool) -> Outcome {
             .view
             .set(db, key)?
             .is_some_and(|set| set.intset().is_none());
-    let mut copied = Vec::new();
-    let mut elements = elements(cx, key, kind, &mut copied)?;
-    let range = options.range(elements.len());
-    match options.by {
-        // A set has no order that could be reversed.
-        By::Nothing if options.descending && !is_set => elements.reverse(),
-        By::Nothing => {}
-        By::Element | By::Pattern(_) => match sorted(cx, elements, &options) {
-            Some(in_order) => elements = in_order,
-            None => return cx.fail_late(&NO_NUMBER),
-        },
-    }
-    let chosen = &elements[range];
-    let Some(target) = options.store else {
-        cx.out.array(chosen.len() * options.get.len().max(1));
-        for element in chosen {
-            if options.get.is_empty() {
-                cx.out.bulk(element);
-            }
-            for pattern in &options.get {
-                pattern::reply(cx, pattern, element);
-            }
-        }
-        return Ok(Flow::Done);
-    };
-    let mut stored: Vec<Cow<'_, [u8]>> = Vec::new();
-    for element in chosen {
-        if options.get.is_empty() {
-            stored.push(Cow::Borrowed(element));
-        }
-        for pattern in &options.get {
-            let value = pattern::value(cx, pattern, element);
-            stored.push(value.unwrap_or(Cow::Borrowed(b"")));
-        }
-    }
-    let slices: Vec<&[u8]> = stored.iter().map(AsRef::as_ref).collect();
-    if slices.is_empty() {
-        if cx.view.remove(db, target)? {
-            cx.notify(EventClasses::GENERIC, "del", target);
-        }
-    } else {
-        cx.view.set_list(db, target, &slices, Ttl::Clear)?;
-        cx.note_grown(target);
-        cx.notify(EventClasses::LIST, "sortstore", target);
-    }
-    if is_by_chance && !slices.is_empty() {
-        store_instead(cx, target, &slices);
-    }
-    cx.reply_integer(slices.len() as i64)
-}
-
-/// Replicates the stored list itself, in place of the command.
-fn store_instead(cx: &mut Context<'_>, target: &[u8], elements: &[&[u8]]) {
-    /// Elements in one request of the stream.
-    const PUSHED_MAX: usize = 1024;
-    if !cx.effects.are_wanted() {
-        return;
-    }
-    let db = cx.db();
-    cx.effects.instead(db, &[b"DEL", target]);
-    for elements in elements.chunks(PUSHED_MAX) {
-        cx.effects
-            .instead(db, &[&[b"RPUSH", target], elements].concat());
-    }
-}
-
-/// Returns the elements at `key` in their stored order. Those of a list are copied to `copied`.
-fn elements<'e, 'a: 'e>(
-    cx: &Context<'a>,
-    key: &[u8],
-    kind: Option<ValueType>,
-    copied: &'e mut Vec<u8>,
-) -> Result<Vec<Cow<'e, [u8]>>, CommandError> {
-    let db = cx.db();
-    Ok(match kind {
-        None => Vec::new(),
-        Some(ValueType::SET) => {
-            let set = cx.view.set(db, key)?;
-            let members = set.iter().flat_map(|set| set.iter());
-            members.map(|member| member.to_cow()).collect()
-        }
-        Some(ValueType::LIST) => {
-            let list = cx.view.list(db, key)?;
-            let mut places = Vec::with_capacity(list.map_or(0, |list| list.len() as usize));
-            for element in list.iter().flat_map(|list| list.iter().texts()) {
-                let start = copied.len();
-                copied.extend_from_slice(element.as_bytes(&mut itoa::Buffer::new()));
-                places.push(start..copied.len());
-            }
-            let copied = &copied[..];
-            let elements = places.into_iter().map(|place| &copied[place]);
-            elements.map(Cow::Borrowed).collect()
-        }
-        Some(ValueType::ZSET) => {
-            let zset = cx.view.zset(db, key)?;
-            let pairs = zset.iter().flat_map(|zset| zset.iter());
-            pairs.map(|(member, _)| Cow::Borrowed(member)).collect()
+    let len = match kind {
+        None => 0,
+        Some(ValueType::LIST | ValueType::SET | ValueType::ZSET) => {
+            cx.view.value_len(db, key).unwrap_or(0) as usize
         }
         Some(_) => return Err(errors::WRONG_TYPE),
-    })
-}
-
-/// The sort key of an element.
-enum Weight<'a> {
-    Number(f64),
-    Value(Option<PatternValue<'a>>),
-}
-
-/// Sorts the elements. Returns `None` if they are to be sorted as numbers and one has no valid number.
-fn sorted<'e>(
-    cx: &Context<'_>,
-    elements: Vec<Cow<'e, [u8]>>,
-    options: &Options<'_>,
-) -> Option<Vec<Cow<'e, [u8]>>> {
-    let weight = |element: &[u8]| {
-        let text = match options.by {
-            By::Pattern(pattern) => pattern::look_up(cx, pattern, element),
-            _ => None,
-        };
-        let is_by_pattern = matches!(options.by, By::Pattern(_));
-        Some(match (options.alpha, is_by_pattern) {
-            (true, _) => Weight::Value(text),
-            (false, true) => Weight::Number(match text {
-                Some(text) => text.number(cx)?,
-                None => 0.0,
-            }),
-            (false, false) => Weight::Number(number(element)?),
-        })
     };
-    let mut weighed = Vec::with_capacity(elements.len());
-    for element in elements {
-        weighed.push((weight(&element)?, element));
-    }
-    let texts = TextOrder::of(cx, options.store.is_some());
-    weighed.sort_by(|(a, a_element), (b, b_element)| {
-        let order = match (a, b) {
-            (Weight::Number(a), Weight::Number(b)) => a
-                .partial_cmp(b)
-                .unwrap_or(Ordering::Equal)
-                .then_with(|| a_element.cmp(b_element)),
-            (Weight::Value(a), Weight::Value(b)) if matches!(options.by, By::Pattern(_)) => {
-                match (a, b) {
-                    (Some(a), Some(b)) => a.compare(cx, b, &texts),
-                    (a, b) => a.is_some().cmp(&b.is_some()),
-                }
-            }
-            _ => texts.compare(a_element, b_element),
-        };
-        if options.descending {
-            order.reverse()
-        } else {
-            order
+    let range = options.range(len);
+    let count = range.len() * options.get.len().max(1);
+    let mut sorter = None;
+    if options.by != By::Nothing {
+        let (sorter, mut is_valid) = (
+            sorter.insert(Sorter::new(cx, &options, range.clone())),
+            true,
+        );
+        show_elements(cx, (key, kind), 0..len, false, &mut |cx, element| {
+            is_valid = is_valid && sorter.push(cx, element);
+        })?;
+        if !is_valid {
+            return cx.fail_late(&NO_NUMBER);
         }
-    });
-    Some(weighed.into_iter().map(|(_, element)| element).collect())
+    }
+    let mut stored = options.store.map(|_| Stash::default());
+    if stored.is_none() {
+        cx.out.array(count);
+    }
+    let mut put =
+        |cx: &mut Context<'_>, element: &[u8]| put(cx, element, &options.get, stored.as_mut());
+    match sorter {
+        Some(sorter) => sorter.finish(cx, &mut put),
+        // A set has no order that could be reversed.
+        None if options.descending && !is_set => show_elements(
+            cx,
+            (key, kind),
+            len - range.end..len - range.start,
+            true,
+            &mut put,
+        )?,
+        None => show_elements(cx, (key, kind), range, false, &mut put)?,
+    }
+    let Some((target, stored)) = options.store.zip(stored) else {
+        return Ok(Flow::Done);
+    };
+    if count > 0 {
+        store(cx, target, stored, is_by_chance)?;
+    } else if cx.view.remove(db, target)? {
+        cx.notify(EventClasses::GENERIC, "del", target);
+    }
+    cx.reply_integer(count as i64)
+}
+
+/// Adds an element, or the values of its GET `patterns`, to the elements that will be `stored`, or else to the reply.
+fn put(cx: &mut Context<'_>, element: &[u8], patterns: &[&[u8]], mut stored: Option<&mut Stash>) {
+    let itself: &[&[u8]] = &[b"#"];
+    for pattern in if patterns.is_empty() {
+        itself
+    } else {
+        patterns
+    } {
+        match &mut stored {
+            Some(stored) => stored.push(&pattern::value(cx, pattern, element).unwrap_or_default()),
+            None => pattern::reply(cx, pattern, element),
+        }
+    }
+}
+
+/// Replaces `target` by a list of these elements. If their order `is_by_chance`, replicas get the list itself, in place of the command.
+fn store(
+    cx: &mut Context<'_>,
+    target: &[u8],
+    elements: Stash,
+    is_by_chance: bool,
+) -> Result<(), CommandError> {
+    /// Elements in one request of the stream.
+    const PUSHED_MAX: usize = 1024;
+    let (db, is_sent, mut is_first) = (cx.db(), is_by_chance && cx.effects.are_wanted(), true);
+    if is_sent {
+        cx.effects.instead(db, &[b"DEL", target]);
+    }
+    if elements.is_long() {
+        cx.view.compress_strings(true);
+    }
+    elements.try_for_each_batch(|batch| {
+        for elements in batch.chunks(PUSHED_MAX).filter(|_| is_sent) {
+            cx.effects
+                .instead(db, &[&[b"RPUSH", target], elements].concat());
+        }
+        match std::mem::take(&mut is_first) {
+            true => cx.view.set_list(db, target, batch, Ttl::Clear),
+            false => cx.view.list_push(db, target, batch, End::Tail).map(drop),
+        }
+    })?;
+    cx.note_grown(target);
+    cx.notify(EventClasses::LIST, "sortstore", target);
+    Ok(())
+}
+
+/// Shows the elements at `positions` in their stored order. With `is_backwards`, those of a list or sorted set are shown from the last.
+fn show_elements<'a>(
+    cx: &mut Context<'a>,
+    (key, kind): (&[u8], Option<ValueType>),
+    mut positions: Range<usize>,
+    is_backwards: bool,
+    show: &mut dyn FnMut(&mut Context<'a>, &[u8]),
+) -> Result<(), CommandError> {
+    /// The elements of a list borrow the context, which `show` needs. So about this many bytes of them are copied at a time.
+    const COPIED_BYTES: usize = 256 << 10;
+    let (db, mut digits) = (cx.db(), itoa::Buffer::new());
+    if kind == Some(ValueType::SET) {
+        let members = cx.view.set(db, key)?.map(|set| set.iter());
+        for member in members
+            .into_iter()
+            .flatten()
+            .skip(positions.start)
+            .take(positions.len())
+        {
+            show(cx, member.as_bytes(&mut digits));
+        }
+    } else if kind == Some(ValueType::ZSET) {
+        let ranks = positions.start as u64..positions.end as u64;
+        let members = cx
+            .view
+            .zset(db, key)?
+            .map(|zset| zset.range(ranks, is_backwards));
+        members
+            .into_iter()
+            .flatten()
+            .for_each(|(member, _)| show(cx, member));
+    } else {
+        let (mut copied, mut ends) = (Vec::new(), vec![0]);
+        while !positions.is_empty()
+            && let Some(list) = cx.view.list(db, key)?
+        {
+            let elements = match is_backwards {
+                true => list.iter_back_from(positions.end as u64 - 1),
+                false => list.iter_from(positions.start as u64),
+            };
+            let has_ended = elements.show_while(|element| {
+                copied.extend_from_slice(element.as_bytes(&mut digits));
+                ends.push(copied.len());
+                match is_backwards {
+                    true => positions.end -= 1,
+                    false => positions.start += 1,
+                }
+                !positions.is_empty() && copied.len() + size_of_val(&ends[..]) < COPIED_BYTES
+            });
+            assert!(!has_ended, "the pool is damaged: a list has two lengths");
+            ends.windows(2)
+                .for_each(|ends| show(cx, &copied[ends[0]..ends[1]]));
+            copied.clear();
+            ends.truncate(1);
+        }
+    }
+    Ok(())
 }
 
 /// Parses a number as C's `strtod` does. `None` unless the whole text is a number. An empty text is 0.

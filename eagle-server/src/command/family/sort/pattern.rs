@@ -7,7 +7,7 @@ use super::number;
 use super::order::TextOrder;
 use crate::command::request::context::Context;
 use crate::command::request::lookup::write_string;
-use eagle_core::store::{LARGE_STRING_BYTES_MIN, StringValue};
+use eagle_core::store::{LARGE_STRING_BYTES_MIN, ReadScope, StringValue};
 use eagle_core::text::c_string::c_string;
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -85,13 +85,14 @@ pub(super) fn look_up<'a>(
             })
         }
         Some(field) => {
-            let read = || {
-                let found = cx.view.hash(db, &key);
-                cx.note_lookup(!matches!(found, Ok(None)));
-                found.ok().flatten()?.get(field).map(Cow::Borrowed)
-            };
-            let copy = |value: Option<Cow<'_, [u8]>>| Some(Cow::Owned(value?.into_owned()));
-            cx.view.read_briefly(read, copy).map(PatternValue::Bytes)
+            let scope = ReadScope::begin();
+            let found = cx.view.hash(db, &key);
+            cx.note_lookup(!matches!(found, Ok(None)));
+            let value = found.ok().flatten()?.get(field)?;
+            Some(PatternValue::Bytes(match scope.has_lent() {
+                true => Cow::Owned(value.to_vec()),
+                false => Cow::Borrowed(value),
+            }))
         }
     }
 }

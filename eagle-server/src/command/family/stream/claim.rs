@@ -7,7 +7,7 @@ use crate::command::request::args::{Args, parse_integer};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec};
-use eagle_core::store::StreamId;
+use eagle_core::store::{ReadScope, StreamId};
 
 /// XACK key group id [id ...] -- acknowledges entries. Returns how many were pending.
 pub(super) const XACK: Command = Command::new(
@@ -149,7 +149,7 @@ fn xclaim(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         let header = out.deferred();
         let mut count = 0;
         for id in ids {
-            let pending = group.pending(id);
+            let (pending, _scope) = (group.pending(id), ReadScope::begin());
             let Some(entry) = stream.stream().get(id) else {
                 if let Some(pending) = pending {
                     group_name.delivered(
@@ -282,7 +282,7 @@ fn xautoclaim(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             attempts -= 1;
             let id = pending.id;
             next = id.next();
-            let Some(entry) = stream.stream().get(id) else {
+            if !stream.stream().has(id) {
                 group_name.delivered(
                     effects,
                     id,
@@ -296,7 +296,7 @@ fn xautoclaim(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
                 gone.push(id);
                 count -= 1;
                 continue;
-            };
+            }
             if !has_waited(&pending, min_idle, now_ms) {
                 continue;
             }
@@ -306,7 +306,7 @@ fn xautoclaim(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
                 false => one_more(pending.deliveries),
             };
             stream.set_pending(&group, &owner, id, now_ms, deliveries)?;
-            claimed.push(entry);
+            claimed.push(id);
             count -= 1;
             group_name.delivered(effects, id, owner.name(), now_ms, deliveries, last_id);
             stream.note(1);
@@ -314,11 +314,11 @@ fn xautoclaim(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         out.array(3);
         reply::id(out, more.unwrap_or(StreamId::MIN));
         out.array(claimed.len());
-        for entry in &claimed {
-            if just_id {
-                reply::id(out, entry.id);
-            } else {
-                reply::entry(out, entry);
+        for id in claimed {
+            let _scope = ReadScope::begin();
+            match (!just_id).then(|| stream.stream().get(id)).flatten() {
+                Some(entry) => reply::entry(out, &entry),
+                None => reply::id(out, id),
             }
         }
         out.array(gone.len());

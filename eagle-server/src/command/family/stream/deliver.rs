@@ -8,7 +8,9 @@ use crate::command::request::context::Context;
 use crate::command::request::effect::Effects;
 use crate::command::request::errors::CommandError;
 use eagle_core::resp::{Protocol, Writer};
-use eagle_core::store::{GroupRef, StoreError, StreamEdit, StreamEntry, StreamId, StreamRef};
+use eagle_core::store::{
+    GroupRef, ReadScope, StoreError, StreamEdit, StreamEntry, StreamId, StreamRef,
+};
 
 /// Replies what the streams of a request have for it. Returns whether any had something; if not, nothing is replied.
 pub(super) fn from_all(
@@ -52,7 +54,9 @@ fn is_worth_a_look(
     consumer: Option<Consumer<'_>>,
     start: Start,
 ) -> bool {
-    let has_after = |id| stream.last_id() > id && behind(stream, id).next().is_some();
+    let has_after = |id| {
+        first_behind(stream, id).is_some_and(|from| stream.first_entry_id_from(from).is_some())
+    };
     match (consumer, start) {
         (None, Start::After(id)) => has_after(id),
         (Some(consumer), Start::Undelivered) if consumer.min_idle.is_none() => {
@@ -64,14 +68,16 @@ fn is_worth_a_look(
     }
 }
 
-/// The entries behind an ID.
-fn behind<'a>(
-    stream: &StreamRef<'a>,
-    id: StreamId,
-) -> impl Iterator<Item = StreamEntry<'a>> + use<'a> {
-    let from = id.next().filter(|_| id < stream.last_id());
-    let entries = from.map(|from| stream.range(from, StreamId::MAX));
-    entries.into_iter().flatten()
+/// The lowest ID behind `id`, if the stream may have entries from there on.
+fn first_behind(stream: &StreamRef<'_>, id: StreamId) -> Option<StreamId> {
+    id.next().filter(|_| id < stream.last_id())
+}
+
+/// Shows the entries behind an ID until `show` returns false.
+fn show_behind(stream: &StreamRef<'_>, id: StreamId, show: impl FnMut(&StreamEntry<'_>) -> bool) {
+    if let Some(from) = first_behind(stream, id) {
+        stream.show_range(from, StreamId::MAX, show);
+    }
 }
 
 /// Replies the name of a stream and its entries, even if there are none.
@@ -96,11 +102,11 @@ pub(super) fn from_one(
             Start::After(id) => Some(id),
             _ => stream.last_entry_id().and_then(StreamId::previous),
         };
-        let mut entries = behind(&stream, after.unwrap_or(StreamId::MAX));
-        while budget.has_room()
-            && let Some(entry) = entries.next()
-        {
-            budget.spend(cx.out, |out| reply::entry(out, &entry));
+        if budget.has_room() {
+            show_behind(&stream, after.unwrap_or(StreamId::MAX), |entry| {
+                budget.spend(cx.out, |out| reply::entry(out, entry));
+                budget.has_room()
+            });
         }
     }
     cx.out.finish_array(header, budget.of_stream);
@@ -209,6 +215,7 @@ impl<'a> Delivery<'_, '_, 'a> {
         while self.budget.has_room()
             && let Some(pending) = pendings.next()
         {
+            let _scope = ReadScope::begin();
             let Some(entry) = current.get(pending.id) else {
                 self.budget.spend(self.out, |out| {
                     out.array(2);
@@ -239,6 +246,7 @@ impl<'a> Delivery<'_, '_, 'a> {
             && let Some(pending) = pendings.next()
             && has_waited(&pending, min_idle, self.now_ms)
         {
+            let _scope = ReadScope::begin();
             if let Some(entry) = current.get(pending.id) {
                 let idle_ms = self.now_ms.saturating_sub(owner_and_time(&pending).1);
                 let write =
@@ -259,16 +267,17 @@ impl<'a> Delivery<'_, '_, 'a> {
         stream: &mut StreamEdit<'_, '_, 'a>,
         group: &GroupRef<'a>,
     ) -> Result<(), StoreError> {
+        if !self.budget.has_room() {
+            return Ok(());
+        }
         let current = stream.stream();
         let (mut last, mut read) = (group.last_id(), group.entries_read());
-        let mut entries = behind(&current, last);
-        while self.budget.has_room()
-            && let Some(entry) = entries.next()
-        {
+        let mut handed = Ok(());
+        show_behind(&current, last, |entry| {
             self.budget
                 .spend(self.out, |out| match self.consumer.min_idle {
-                    Some(_) => reply::claimed(out, &entry, 0, 0),
-                    None => reply::entry(out, &entry),
+                    Some(_) => reply::claimed(out, entry, 0, 0),
+                    None => reply::entry(out, entry),
                 });
             // The count goes on only if no entry was trimmed or deleted that the group has not read.
             if read.is_some() && last >= current.first_id() && !current.has_tombstones_from(last) {
@@ -278,9 +287,11 @@ impl<'a> Delivery<'_, '_, 'a> {
             }
             last = entry.id;
             if !self.consumer.no_ack {
-                self.hand_over(stream, group, entry.id, 1, last)?;
+                handed = self.hand_over(stream, group, entry.id, 1, last);
             }
-        }
+            handed.is_ok() && self.budget.has_room()
+        });
+        handed?;
         if last != group.last_id() {
             stream.set_group(group, last, read)?;
             self.name.moved(self.effects, last, read);

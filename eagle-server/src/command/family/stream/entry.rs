@@ -7,7 +7,7 @@ use crate::command::request::types::digest::Digest;
 use crate::command::request::types::{DataType, Followers, stored_encoding};
 use crate::repl::Rule;
 use eagle_base::config::{Differences, EventClasses};
-use eagle_core::store::{StoreError, ValueType, View};
+use eagle_core::store::{StoreError, StreamId, ValueType, View};
 use eagle_rdb::module_type::Coding;
 use eagle_rdb::{Lack, VERSION_MAX};
 
@@ -88,21 +88,13 @@ fn digest(
     let Some(stream) = view.stream(db, key)? else {
         return Ok(());
     };
-    for id in stream.node_ids() {
-        let mix = || {
-            let entries = stream
-                .nodes_from(id)
-                .take(1)
-                .flat_map(|node| node.entries());
-            for entry in entries.filter(|entry| !entry.deleted) {
-                digest.mix(format!("{}.{}", entry.id.ms, entry.id.seq).as_bytes());
-                for (name, value) in entry.fields {
-                    digest.mix(name);
-                    digest.mix(value);
-                }
-            }
-        };
-        view.read_briefly(mix, std::convert::identity);
-    }
+    stream.show_range(StreamId::MIN, StreamId::MAX, |entry| {
+        digest.mix(format!("{}.{}", entry.id.ms, entry.id.seq).as_bytes());
+        for (name, value) in entry.fields {
+            digest.mix(name);
+            digest.mix(value);
+        }
+        true
+    });
     Ok(())
 }

@@ -294,7 +294,7 @@ fn xidmprecord(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let stream = cx.view.stream(db, key)?.ok_or(errors::NO_SUCH_KEY)?;
     // Another server also sends the messages of deleted entries, and those that it has accepted again after their expiry.
     let is_obeyed = cx.origin().has_run_before();
-    if !is_obeyed && stream.get(id).is_none() {
+    if !is_obeyed && !stream.has(id) {
         return Err(CommandError::new("ERR No such message in stream"));
     }
     let name = Some(name);

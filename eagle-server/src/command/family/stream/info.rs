@@ -194,18 +194,16 @@ fn stream(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         out.bulk(name);
         out.integer(*figure as i64);
     }
-    let (min, max) = (StreamId::MIN, StreamId::MAX);
     match full {
         None => {
             out.bulk("groups");
             out.integer(stream.group_count() as i64);
-            let (first, last) = (
-                stream.range(min, max).next(),
-                stream.range_back(min, max).next(),
-            );
-            for (name, found) in [("first-entry", first), ("last-entry", last)] {
+            for (name, id) in [
+                ("first-entry", stream.first_entry_id()),
+                ("last-entry", stream.last_entry_id()),
+            ] {
                 out.bulk(name);
-                match found {
+                match id.and_then(|id| stream.get(id)) {
                     Some(entry) => reply::entry(out, &entry),
                     None => out.null(),
                 }
@@ -214,7 +212,7 @@ fn stream(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         Some(count) => {
             let count = if count == 0 { usize::MAX } else { count };
             out.bulk("entries");
-            reply::entries(out, stream.range(min, max).take(count));
+            reply::range(out, &stream, StreamId::MIN..=StreamId::MAX, count, false);
             out.bulk("groups");
             let groups = stream.groups();
             out.array(groups.len());

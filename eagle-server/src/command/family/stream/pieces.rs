@@ -64,11 +64,8 @@ impl Entries {
         };
         // The requests for the entries, and where each of them ends.
         let (mut requests, mut ends) = (Vec::new(), Vec::new());
-        let mut entries = stream.range(from, StreamId::MAX);
-        let end = loop {
-            let Some(entry) = entries.next() else {
-                break None;
-            };
+        let mut end = None;
+        stream.show_range(from, StreamId::MAX, |entry| {
             let id = id_text(entry.id);
             let mut words: Vec<&[u8]> = vec![b"XADD", key, &id];
             for (name, value) in entry.fields {
@@ -76,10 +73,9 @@ impl Entries {
             }
             request(&mut requests, &words);
             ends.push((entry.id, requests.len()));
-            if requests.len() >= STEP_BYTES {
-                break Some(entry.id);
-            }
-        };
+            end = (requests.len() >= STEP_BYTES).then_some(entry.id);
+            end.is_none()
+        });
         let to = end.unwrap_or(stream.last_id());
         let mut placeholders = BTreeSet::new();
         for group in stream.groups() {

@@ -99,10 +99,6 @@ fn range(cx: &mut Context<'_>, mut args: Args<'_>, back: bool) -> Outcome {
         }
         count => count.unwrap_or(usize::MAX),
     };
-    if back {
-        reply::entries(cx.out, stream.range_back(from, to).take(count));
-    } else {
-        reply::entries(cx.out, stream.range(from, to).take(count));
-    }
+    reply::range(cx.out, &stream, from..=to, count, back);
     Ok(Flow::Done)
 }

@@ -142,11 +142,11 @@ fn to_remove(
 ) -> (Vec<StreamId>, usize) {
     let read_by_all = groups.iter().map(GroupRef::last_id).min();
     let (mut ids, mut front) = (Vec::new(), None);
-    'nodes: for node in stream.iter_nodes() {
+    stream.show_nodes(StreamId::MIN, |node| {
         let (removed, live) = (ids.len() as u64, u64::from(node.counts().0));
-        let is_whole = is_taken_whole(&node, trim.to, stream.len() - removed);
+        let is_whole = is_taken_whole(node, trim.to, stream.len() - removed);
         if trim.limit > 0 && removed + live > trim.limit {
-            break;
+            return false;
         }
         for entry in node.entries().filter(|entry| !entry.deleted) {
             let is_done = match trim.to {
@@ -154,7 +154,7 @@ fn to_remove(
                 TrimTo::From(id) => entry.id >= id,
             };
             if is_done || read_by_all.is_some_and(|last| entry.id > last) {
-                break 'nodes;
+                return false;
             }
             if is_needed(groups, entry.id) {
                 front.get_or_insert(ids.len());
@@ -162,10 +162,8 @@ fn to_remove(
                 ids.push(entry.id);
             }
         }
-        if !is_whole {
-            break;
-        }
-    }
+        is_whole
+    });
     let front = front.unwrap_or(ids.len());
     (ids, front)
 }

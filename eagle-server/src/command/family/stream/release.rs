@@ -55,15 +55,15 @@ fn xnack(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         let order = stream.order_by_delivery(&group)?;
         let mut place = order.latest_before(PLACES_MAX).unwrap_or(0);
         for &id in &release.ids {
-            match (group.pending(id), stream.stream().get(id)) {
-                (None, None) => continue,
-                (None, Some(_)) if !release.force => continue,
+            match (group.pending(id), stream.stream().has(id)) {
+                (None, false) => continue,
+                (None, true) if !release.force => continue,
                 // Nobody can be given it any more. XCLAIM drops such an entry too, and would at the replicas.
-                (Some(pending), None) => {
+                (Some(pending), false) => {
                     stream.remove_pending(&group, &pending)?;
                     group_name.acknowledged(effects, &[id]);
                 }
-                (pending, Some(_)) => {
+                (pending, true) => {
                     let before = pending.map_or(0, |pending| pending.deliveries);
                     let deliveries = release.deliveries.after(before);
                     let holder = visit.receiver(stream, &group)?;

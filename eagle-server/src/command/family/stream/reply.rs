@@ -1,7 +1,8 @@
 //! Reply parts that several stream commands share.
 
 use eagle_core::resp::Writer;
-use eagle_core::store::{StreamEntry, StreamId};
+use eagle_core::store::{StreamEntry, StreamId, StreamRef};
+use std::ops::RangeInclusive;
 
 /// The length of the longest ID.
 const ID_BYTES_MAX: usize = 41;
@@ -57,13 +58,23 @@ fn id_and_fields(out: &mut Writer, entry: &StreamEntry<'_>) {
     }
 }
 
-/// Writes an array of entries.
-pub(super) fn entries<'a>(out: &mut Writer, entries: impl Iterator<Item = StreamEntry<'a>>) {
-    let header = out.deferred();
-    let mut count = 0;
-    for found in entries {
-        entry(out, &found);
+/// Writes an array of the entries within `ids`, `count_max` at most, which is not 0. With `is_backwards`, the last entry comes first.
+pub(super) fn range(
+    out: &mut Writer,
+    stream: &StreamRef<'_>,
+    ids: RangeInclusive<StreamId>,
+    count_max: usize,
+    is_backwards: bool,
+) {
+    let (header, mut count) = (out.deferred(), 0);
+    let show = |found: &StreamEntry<'_>| {
+        entry(out, found);
         count += 1;
+        count < count_max && !out.has_overflowed()
+    };
+    match is_backwards {
+        true => stream.show_range_back(*ids.start(), *ids.end(), show),
+        false => stream.show_range(*ids.start(), *ids.end(), show),
     }
     out.finish_array(header, count);
 }

@@ -79,7 +79,7 @@ fn next_claim_ms(cx: &Context<'_>, request: &ReadRequest<'_>) -> Option<u64> {
     let oldest = request.keys.iter().filter_map(|key| {
         let stream = cx.view.stream(cx.db(), key).ok()??;
         let mut pendings = stream.group(consumer.group)?.delivery_order()?.iter();
-        pendings.find(|pending| stream.get(pending.id).is_some())
+        pendings.find(|pending| stream.has(pending.id))
     });
     let due = oldest.map(|pending| pending.delivered_ms.saturating_add(min_idle));
     // What becomes pending from now on is not due before this.

@@ -1,6 +1,7 @@
 //! Union, intersection and difference of sorted sets. Plain sets are accepted too: all their scores count as 1.
 
 use super::reply::ScoredWriter;
+use super::source::Source;
 use super::store::store;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
@@ -8,11 +9,13 @@ use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{
     Categories, Command, Docs, Flags, Handler, KeyFlags, KeySpec, Scope,
 };
-use eagle_core::store::{MemberHash, SOUGHT_MAX, SetRef, ValueType, View, ZsetRef};
+use eagle_core::store::{ReadScope, View};
 use eagle_core::text::{double, integer};
-use hashbrown::HashMap;
+use hashbrown::hash_table::Entry;
+use hashbrown::{DefaultHashBuilder, HashTable};
 use smallvec::SmallVec;
 use std::borrow::Cow;
+use std::hash::BuildHasher;
 
 const O_DIFFERENCE: &str =
     "O(K * N + R log R) for K sets, N members in the first, and R in the result";
@@ -269,58 +272,6 @@ fn number_or_zero(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
 }
 
-/// An input set.
-#[derive(Clone, Copy)]
-enum Source<'v, 'a> {
-    Absent,
-    Zset(ZsetRef<'v, 'a>),
-    Set(SetRef<'v, 'a>),
-}
-
-impl<'v, 'a> Source<'v, 'a> {
-    fn at(view: &'v View<'a>, db: u8, key: &'v [u8]) -> Result<Source<'v, 'a>, CommandError> {
-        match view.find(db, key).map(|entry| entry.value_type()) {
-            None => Ok(Source::Absent),
-            Some(ValueType::ZSET) => Ok(view.zset(db, key)?.map_or(Source::Absent, Source::Zset)),
-            Some(ValueType::SET) => Ok(view.set(db, key)?.map_or(Source::Absent, Source::Set)),
-            Some(_) => Err(errors::WRONG_TYPE),
-        }
-    }
-
-    fn len(&self) -> u64 {
-        match self {
-            Source::Absent => 0,
-            Source::Zset(zset) => zset.len(),
-            Source::Set(set) => set.len(),
-        }
-    }
-
-    /// The scores of at most [`SOUGHT_MAX`] members.
-    fn scores(&self, members: &[(&[u8], MemberHash)]) -> [Option<f64>; SOUGHT_MAX] {
-        match self {
-            Source::Absent => [None; SOUGHT_MAX],
-            Source::Zset(zset) => zset.scores(members),
-            Source::Set(set) => {
-                std::array::from_fn(|i| set.contains(members.get(i)?.0).then_some(1.0))
-            }
-        }
-    }
-
-    /// Calls `visit` for each member until it returns `false`.
-    fn for_each(&self, visit: &mut impl FnMut(Cow<'a, [u8]>, f64) -> bool) {
-        match self {
-            Source::Absent => {}
-            Source::Zset(zset) => {
-                zset.iter()
-                    .all(|(member, score)| visit(Cow::Borrowed(member), score));
-            }
-            Source::Set(set) => {
-                set.iter().all(|member| visit(member.to_cow(), 1.0));
-            }
-        }
-    }
-}
-
 /// An input set and its weight.
 type Weighted<'v, 'a> = (Source<'v, 'a>, f64);
 
@@ -377,7 +328,7 @@ impl<'v, 'a> Query<'v, 'a> {
         let mut sources = SmallVec::with_capacity(number);
         for _ in 0..number {
             let source = Source::at(view, cx.db(), args.word()?)?;
-            cx.note_lookup(!matches!(source, Source::Absent));
+            cx.note_lookup(source.len() > 0);
             sources.push((source, 1.0));
         }
         let mut query = Query {
@@ -442,18 +393,32 @@ impl<'v, 'a> Query<'v, 'a> {
     fn unite(&self) -> Members<'a> {
         // The union has at least the members of the largest set, which is the last.
         let len = self.sources.last().map_or(0, |(source, _)| source.len()) as usize;
-        let mut members = Vec::with_capacity(len);
-        let mut places: HashMap<Cow<'a, [u8]>, usize> = HashMap::with_capacity(len);
+        let mut members: Members<'a> = Vec::with_capacity(len);
+        let (mut places, hasher) = (HashTable::with_capacity(len), DefaultHashBuilder::default());
         for (source, weight) in &self.sources {
+            let (scope, known) = (ReadScope::begin(), members.len());
             source.for_each(&mut |member, score| {
                 let score = number_or_zero(self.aggregate.weigh(*weight, score));
-                let place = *places.entry(member.clone()).or_insert(members.len());
-                match members.get_mut(place) {
-                    None => members.push((member, score)),
-                    Some((_, sum)) => *sum = self.aggregate.of(*sum, score),
+                let is_same = |place: &usize| members[*place].0 == member;
+                match places.entry(hasher.hash_one(&member), is_same, |place| {
+                    hasher.hash_one(&members[*place].0)
+                }) {
+                    Entry::Occupied(place) => {
+                        let (_, sum) = &mut members[*place.get()];
+                        *sum = self.aggregate.of(*sum, score);
+                    }
+                    Entry::Vacant(place) => {
+                        place.insert(members.len());
+                        members.push((member, score));
+                    }
                 }
                 true
             });
+            if scope.has_lent() {
+                for (member, _) in &mut members[known..] {
+                    member.to_mut();
+                }
+            }
         }
         members
     }
@@ -481,7 +446,7 @@ impl<'v, 'a> Query<'v, 'a> {
     }
 
     /// Calls `found` for the members of the first set that pass all other sets, until it returns `false`. Members are
-    /// looked up several at a time, and each is hashed once for all sets.
+    /// looked up in batches, so that a batch passes once over a dense or compressed set. Each is hashed once for all sets.
     ///
     /// `begin` makes a member's result of the first set's weight and score. `next` gets the result so far, and the
     /// weight and score of another set; it returns `None` if the member does not pass.
@@ -491,6 +456,8 @@ impl<'v, 'a> Query<'v, 'a> {
         next: impl Fn(f64, f64, Option<f64>) -> Option<f64>,
         found: &mut impl FnMut(Cow<'a, [u8]>, f64) -> bool,
     ) {
+        /// A dense set has at most this many members.
+        const BATCH_MAX: usize = 1024;
         let Some(((first, weight), others)) = self.sources.split_first() else {
             return;
         };
@@ -499,27 +466,34 @@ impl<'v, 'a> Query<'v, 'a> {
             let mut all = batch.drain(..).zip(results);
             all.all(|((member, _), result)| result.is_none_or(|result| found(member, result)))
         };
-        let mut batch = Vec::with_capacity(SOUGHT_MAX);
+        // With a limit, the first members may be enough.
+        let mut batch_len = match self.limit {
+            0 => BATCH_MAX,
+            limit => BATCH_MAX.min(limit as usize),
+        };
+        let mut batch = Vec::with_capacity(batch_len.min(first.len() as usize));
         first.for_each(&mut |member, score| {
             batch.push((member, begin(*weight, score)));
-            batch.len() < SOUGHT_MAX || finish(&mut batch)
+            if batch.len() < batch_len {
+                return true;
+            }
+            batch_len = BATCH_MAX.min(4 * batch_len);
+            finish(&mut batch)
         });
         finish(&mut batch);
     }
 
-    /// The results of a few members after `others`; `None` for those that do not pass.
+    /// The results of some members after `others`; `None` for those that do not pass.
     fn sift_batch(
         &self,
         batch: &Members<'a>,
         others: &[Weighted<'v, 'a>],
         next: impl Fn(f64, f64, Option<f64>) -> Option<f64>,
-    ) -> [Option<f64>; SOUGHT_MAX] {
-        let mut results = std::array::from_fn(|i| batch.get(i).map(|(_, result)| *result));
+    ) -> Vec<Option<f64>> {
+        let mut results = Vec::from_iter(batch.iter().map(|(_, result)| Some(*result)));
         // The members whose result is not `None`, in order.
         let names = batch.iter().map(|(name, _)| &name[..]);
-        let mut left: SmallVec<_, SOUGHT_MAX> = names
-            .map(|name| (name, self.view.member_hash(name)))
-            .collect();
+        let mut left = Vec::from_iter(names.map(|name| (name, self.view.member_hash(name))));
         for (other, weight) in others {
             if left.is_empty() {
                 break;

@@ -10,7 +10,8 @@ mod random;
 mod range;
 mod remove;
 pub(super) mod reply;
-mod score;
+pub(super) mod score;
+mod source;
 pub(super) mod store;
 mod transfer;
 

@@ -3,7 +3,9 @@
 use super::reply::ScoredWriter;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
-use crate::command::request::sample::{Draw, REPLY_BYTES_MAX, REPLY_TOO_LONG, distinct_pairs};
+use crate::command::request::sample::{
+    Draw, REPLY_BYTES_MAX, REPLY_TOO_LONG, distinct_pairs, drawing,
+};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
 
 /// ZRANDMEMBER key [count [WITHSCORES]] -- returns one or more random members. With a negative count, members may
@@ -40,11 +42,17 @@ fn zrandmember(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         return Ok(Flow::Done);
     };
     let mut reply = ScoredWriter::new(cx.out, &cx.config, draw.with_values);
+    let mut random = drawing(
+        draw.count,
+        zset.is_sequential(),
+        || zset.iter(),
+        || zset.random(rng),
+    );
     if draw.repeat {
         let start = reply.out.len();
         reply.begin(draw.count);
         for _ in 0..draw.count {
-            reply.push(zset.random(rng));
+            reply.push(random());
             if reply.out.has_overflowed() {
                 break;
             }
@@ -56,7 +64,12 @@ fn zrandmember(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
     let len = zset.len() as usize;
     reply.begin(draw.count.min(len));
-    let (all, random) = (|| zset.iter(), || zset.random(rng));
-    distinct_pairs(draw.count, len, all, random, |pair| reply.push(pair));
+    distinct_pairs(
+        draw.count,
+        len,
+        || zset.iter(),
+        random,
+        |pair| reply.push(pair),
+    );
     Ok(Flow::Done)
 }

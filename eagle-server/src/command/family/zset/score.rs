@@ -7,10 +7,8 @@ use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors;
 use crate::command::request::scan::{O_SCAN, ScanOptions, Scanned, read_cursor};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
-use eagle_core::store::Encoding;
-use eagle_core::store::SOUGHT_MAX;
+use eagle_core::store::{Encoding, ZsetRef};
 use eagle_core::text::double::DoubleForm;
-use smallvec::SmallVec;
 
 /// ZCARD key -- returns the number of members, 0 if the key does not exist.
 pub(super) const ZCARD: Command = Command::new(
@@ -69,18 +67,18 @@ fn zmscore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let key = args.word()?;
     let zset = cx.noted(cx.view.zset(cx.db(), key))?;
     cx.out.array(args.len());
-    for members in args.rest().chunks(SOUGHT_MAX) {
-        let scores = zset.map_or([None; SOUGHT_MAX], |zset| {
-            let hashed = members
-                .iter()
-                .map(|name| (*name, cx.view.member_hash(name)));
-            zset.scores(&hashed.collect::<SmallVec<_, SOUGHT_MAX>>())
-        });
-        for score in &scores[..members.len()] {
-            reply_score(cx.out, &cx.config, *score);
-        }
+    for score in scores(zset.as_ref(), args.rest()) {
+        reply_score(cx.out, &cx.config, score);
     }
     Ok(Flow::Done)
+}
+
+/// The scores of members in a sorted set that may be absent.
+pub(in crate::command::family) fn scores(
+    zset: Option<&ZsetRef<'_, '_>>,
+    members: &[&[u8]],
+) -> Vec<Option<f64>> {
+    zset.map_or_else(|| vec![None; members.len()], |zset| zset.scores(members))
 }
 
 const WITHSCORE_HISTORY: &[(&str, &str)] = &[("7.2.0", "Takes `WITHSCORE`.")];

@@ -177,14 +177,16 @@ fn zmovemember(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     }
     let names = names.ok_or(errors::SYNTAX)?;
     let has_moved = transfer(cx, keys, |source, destination| {
-        let is_there = |name: &[u8]| destination.is_some_and(|zset| zset.score(name).is_some());
-        let mut seen = HashSet::new();
-        let wanted = names.iter().filter(|name| {
-            seen.insert(**name) && must_be_there.is_none_or(|must| must == is_there(name))
-        });
-        wanted
-            .filter_map(|name| Some((name.to_vec(), source.score(name)?)))
-            .collect()
+        let there = super::score::scores(destination.filter(|_| must_be_there.is_some()), names);
+        let (all, mut seen) = (
+            names.iter().zip(source.scores(names)).zip(there),
+            HashSet::new(),
+        );
+        all.filter(|((name, _), there)| {
+            seen.insert(**name) && must_be_there.is_none_or(|must| must == there.is_some())
+        })
+        .filter_map(|((name, score), _)| Some((name.to_vec(), score?)))
+        .collect()
     })?;
     null_unless(cx, has_moved)
 }
