@@ -51,6 +51,9 @@ const BUSY_PAUSE_FACTOR: u32 = 8;
 /// retire an old dictionary to make room for the next one.
 const HURRIED_WALKS: u32 = 3;
 
+/// Eviction no longer waits for the compressor after so many steps without a gain, which look at a quarter of a million keys.
+const FRUITLESS_STEPS_MAX: u32 = 512;
+
 /// The period over which reads of compressed values are counted. Values with many reads in a period are then kept uncompressed for a
 /// while, up to a fixed share of the data.
 const READS_PERIOD: Duration = Duration::from_secs(1);
@@ -153,6 +156,8 @@ struct Job {
     has_work: bool,
     /// Writes have waited for the present pass since its start.
     is_awaited: bool,
+    /// The steps since the last gain for which writes have waited.
+    fruitless_steps: u32,
     doublings: u32,
     /// The number of dictionaries when the job last looked, and how many passes may still follow without a pause.
     dictionaries: u64,
@@ -176,6 +181,7 @@ impl Job {
             latest_traffic: (0, now),
             has_work: false,
             is_awaited: false,
+            fruitless_steps: 0,
             doublings: 0,
             dictionaries: node.keyspace.compression_counts().dictionaries,
             hurried_walks: 0,
@@ -250,6 +256,12 @@ impl Job {
             } else if !self.is_due(node, aim) {
                 return false;
             }
+            // Samples come from writers, and from a walk that compresses.
+            if self.own_traffic == 0
+                && (self.is_awaited || self.latest_traffic.1.elapsed() >= PAUSE_MIN)
+            {
+                keyspace.end_sampling();
+            }
             self.hurried_walks = self.hurried_walks.saturating_sub(1);
             self.cause = node
                 .pool_traffic()
@@ -271,6 +283,7 @@ impl Job {
         // Hold the training lock, because any step of the compressor may train a compression dictionary.
         let _training = node.storage.compression.training.lock();
         let goes_on = loop {
+            self.fruitless_steps = u32::from(is_awaited) * (self.fruitless_steps + 1);
             if let Some(walked) = self
                 .compressor
                 .step(keyspace, &mut self.worker, aim, &is_warm)
@@ -294,7 +307,10 @@ impl Job {
         };
         keyspace.release_freed(&mut self.worker);
         if self.compressor.take_has_gained() {
+            self.fruitless_steps = 0;
             node.note_compressor_gain();
+        } else if self.fruitless_steps > FRUITLESS_STEPS_MAX {
+            node.note_full_of_compressed();
         }
         goes_on
     }

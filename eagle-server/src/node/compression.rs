@@ -26,6 +26,9 @@ const PATIENCE_MS: u64 = 5000;
 const NEWS_SHARE: u64 = 256;
 const NEWS_BYTES_MIN: u64 = 4096;
 
+/// A cache no longer counts as full once 1/`FREE_SHARE` of `maxmemory` is free.
+const FREE_SHARE: u64 = 4;
+
 /// Between two walks of the compressor, writers may expand values into half of the free memory, and 1/`EXPANDED_SHARE` of `maxmemory`.
 const EXPANDED_SHARE: u64 = 32;
 
@@ -71,6 +74,8 @@ pub(crate) struct InlineCompression {
     awaited_until_ms: AtomicU64,
     /// Writes do not ask for the compressor before [`Node::pool_traffic`] has reached this value.
     spent_until_bytes: AtomicU64,
+    /// The `maxmemory` at which the compressor has found nothing more to save, so that keys are evicted without waiting for it. Or 0.
+    full_at_bytes: AtomicU64,
     /// A thread holds this lock while it may train a compression dictionary.
     pub training: Mutex<()>,
 }
@@ -147,6 +152,33 @@ impl Node {
             }
             Err(until_ms) => now_ms < until_ms,
         }
+    }
+
+    /// Whether eviction should wait, because the compressor may still make room. Asks it to do so.
+    ///
+    /// A cache waits only until it is full of compressed values. From then on each new value costs an old one anyway, and a walk for each
+    /// few writes would take too much time.
+    pub(crate) fn spares_keys(&self, config: &Config) -> bool {
+        if self.storage.compression.full_at_bytes.load(Relaxed) == config.memory.maxmemory
+            || Modes::of(config).in_effect() != StringCompression::Yes
+            || self.holds_compressor()
+        {
+            return false;
+        }
+        let awaits = self.awaits_compressor();
+        if !awaits {
+            self.note_full_of_compressed();
+        }
+        awaits
+    }
+
+    /// Lets eviction go on without the compressor.
+    pub(crate) fn note_full_of_compressed(&self) {
+        let maxmemory = self.config.load().memory.maxmemory;
+        self.storage
+            .compression
+            .full_at_bytes
+            .store(maxmemory, Relaxed);
     }
 
     fn configured_modes(&self) -> Modes {
@@ -255,6 +287,12 @@ impl Node {
         let starts_plain = (is_on(set.all) || !is_on(set.strings)) && !self.keyspace.is_paging();
         (self.keyspace).compress_loaded_above(u64::from(starts_plain) * maxmemory / RESTORED_SHARE);
         let state = &self.storage.compression;
+        if self.files.loading.current().is_some()
+            || self.ignores_maxmemory(&self.config.load())
+            || self.data_bytes() < limit - limit / FREE_SHARE
+        {
+            state.full_at_bytes.store(0, Relaxed);
+        }
         for (above, bytes) in [
             (
                 &state.replicated_above,

@@ -71,6 +71,8 @@ pub struct Compressor {
     walk: Option<Walk>,
     /// For each dictionary, the number of values and chunks that used it, as counted by the last complete walk.
     users: Option<Users>,
+    /// The current dictionary at the start of that walk.
+    counted_current: u8,
     refused: Refused,
     /// The hashes of the keys whose values were decompressed because they are read often. `hot_bytes` is the total size of these values.
     hot: HashSet<u64>,
@@ -102,7 +104,7 @@ struct Walk {
     slot: u16,
     position: u64,
     is_proof: bool,
-    /// `current` is the dictionary that was used for new values when the walk began. `leaving` is a dictionary that is being retired: the
+    /// `current` is the newest dictionary when the walk began. `leaving` is a dictionary that is being retired: the
     /// walk compresses its values again without it, so that its number can be reused.
     current: u8,
     leaving: Option<u8>,
@@ -146,7 +148,7 @@ impl Compressor {
         let begun = self.walk.take().filter(|walk| walk.aim == aim);
         let mut walk = begun.unwrap_or_else(|| self.begin(keyspace, aim));
         let bytes_max = walk.done.freed_bytes + walk.done.written_bytes + STEP_BYTES;
-        let mut looks = 0;
+        let (before, mut looks) = (walk.done, 0);
         while looks < STEP_LOOKS && walk.done.freed_bytes + walk.done.written_bytes < bytes_max {
             let taken = match walk.tasks.pop() {
                 Some(Task::Recode(wanted)) => self.rewrite((keyspace, worker), &mut walk, wanted),
@@ -160,6 +162,11 @@ impl Compressor {
             };
             looks += taken.unwrap_or(STEP_LOOKS);
         }
+        // The exact count comes at the end of the walk, which may be minutes away.
+        let mut counts = keyspace.compression.counts.lock();
+        let gained = counts.saved_bytes + walk.done.freed_bytes - before.freed_bytes;
+        let written_bytes = walk.done.written_bytes - before.written_bytes;
+        counts.saved_bytes = gained.saturating_sub(written_bytes).max(walk.saved_bytes);
         self.walk = Some(walk);
         None
     }
@@ -258,7 +265,7 @@ impl Compressor {
         self.has_gained |= written_bytes < freed_bytes;
     }
 
-    /// Trains a new dictionary if it is time for that. The new dictionary becomes the current one if it compresses better.
+    /// Trains new dictionaries if it is time for that, and adds those that compress better.
     pub fn train(keyspace: &Keyspace) {
         if let Some(trained) = keyspace.train() {
             match (0..64).find_map(|slot| keyspace.try_lock(Access::Slots(&[slot]), LOCK_WAIT_MAX))
@@ -312,9 +319,13 @@ impl Compressor {
         let Some(users) = self.users else {
             return walk;
         };
-        if numbers.len() == usize::from(DICTIONARIES) {
+        // A dictionary that is newer than the count has had no chance to get users.
+        if numbers.len() == usize::from(DICTIONARIES) && self.counted_current == current {
             let older = numbers.into_iter().filter(|number| *number != current);
             walk.leaving = older.min_by_key(|number| users[usize::from(*number)]);
+        }
+        if let Some(leaving) = walk.leaving {
+            keyspace.compression.set_retiring(leaving, true);
         }
         let has_unused = !unused(keyspace, &reader, aim, &users).is_empty()
             && !keyspace.has_strings_aside(&reader);
@@ -362,14 +373,18 @@ impl Compressor {
             saved_bytes: walk.saved_bytes,
             dictionaries: 0,
         };
-        self.users = Some(walk.users);
+        (self.users, self.counted_current) = (Some(walk.users), walk.current);
         if walk.is_proof {
             walk.remove_unused(keyspace, worker);
             keyspace.compression.is_proving.store(false, Relaxed);
         }
         let guard = keyspace.pin();
         let reader = keyspace.reader(&guard);
-        walk.done.has_left_work |= keyspace.current_dictionary(&reader) != walk.current
+        walk.done.has_left_work |= keyspace.awaits_samples()
+            || keyspace.current_dictionary(&reader) != walk.current
+            || walk.aim == Aim::Compress
+                && walk.leaving.is_none()
+                && keyspace.dictionaries(&reader).len() == usize::from(DICTIONARIES)
             || !unused(keyspace, &reader, walk.aim, &walk.users).is_empty();
         walk.done
     }

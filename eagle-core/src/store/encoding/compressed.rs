@@ -1,5 +1,6 @@
 //! The format of a compressed value. It consists of the number of its dictionary, its uncompressed length, and the blocks of a zstd frame.
 
+use super::grams::Grams;
 use parking_lot::Mutex;
 use std::cell::RefCell;
 use std::sync::OnceLock;
@@ -64,6 +65,7 @@ pub(in crate::store) struct Dictionary {
     pub(in crate::store) bytes: Vec<u8>,
     expanding: DDict<'static>,
     compressing: OnceLock<CDict<'static>>,
+    grams: OnceLock<Grams>,
 }
 
 impl Dictionary {
@@ -73,15 +75,23 @@ impl Dictionary {
         Some(Dictionary {
             expanding: DDict::try_create(&bytes)?,
             compressing: OnceLock::new(),
+            grams: OnceLock::new(),
             bytes,
         })
+    }
+
+    /// A cheap estimate of how well this dictionary compresses `plain`, to compare it with others.
+    pub(in crate::store) fn fit(&self, plain: &[u8]) -> usize {
+        self.grams
+            .get_or_init(|| Grams::of(&self.bytes))
+            .hits(plain)
     }
 
     /// Trains a dictionary on `samples`; `None` if there are too few.
     pub(in crate::store) fn train(samples: &[&[u8]]) -> Option<Dictionary> {
         let lens = Vec::from_iter(samples.iter().map(|sample| sample.len()));
         let joined = samples.concat();
-        let mut bytes = vec![0; Dictionary::BYTES_MAX.min(joined.len() / 8)];
+        let mut bytes = vec![0; Dictionary::BYTES_MAX.min(joined.len() / 4)];
         let len = zstd_safe::train_from_buffer(&mut bytes[..], &joined, &lens).ok()?;
         bytes.truncate(len);
         Dictionary::new(bytes)

@@ -1,6 +1,7 @@
 //! Packed forms: small collections as one run of bytes.
 
 pub(super) mod compressed;
+pub(super) mod grams;
 pub(super) mod intset;
 pub(super) mod number;
 pub(super) mod packed;

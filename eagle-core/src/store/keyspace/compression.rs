@@ -64,6 +64,8 @@ pub(in crate::store) struct Compression {
     pub(in crate::store) missed: AtomicU16,
     /// Whether the compressor's current walk is a proof, for which `missed` counts.
     pub(in crate::store) is_proving: AtomicBool,
+    /// One bit for each dictionary that compresses no more values, so that it can be removed.
+    retiring: AtomicU16,
     pub(super) training: Box<Mutex<Training>>,
     /// A sample of the reads of compressed strings, by database and key.
     pub(in crate::store) reads: Box<Mutex<Reads>>,
@@ -188,6 +190,17 @@ impl Compression {
         }
     }
 
+    pub(in crate::store) fn set_retiring(&self, number: u8, is_retiring: bool) {
+        match is_retiring {
+            true => self.retiring.fetch_or(1 << number, Relaxed),
+            false => self.retiring.fetch_and(!(1 << number), Relaxed),
+        };
+    }
+
+    pub(super) fn is_retiring(&self, number: u8) -> bool {
+        self.retiring.load(Relaxed) >> number & 1 == 1
+    }
+
     /// Records that whole databases were swapped. The compressor's current walk may then miss any string, so every dictionary must count as
     /// used.
     pub(in crate::store) fn note_swapped(&self) {
@@ -296,7 +309,7 @@ impl Keyspace {
         if !self.compression.takes(content) || !is_forced && !content.may_shrink(plain) {
             return None;
         }
-        let number = self.current_dictionary(reader);
+        let number = self.dictionary_for(reader, plain);
         let value =
             reader.with_dictionary(number, |with| compressed::compress(plain, number, with))?;
         if let Some(mut training) = self.compression.training.try_lock() {

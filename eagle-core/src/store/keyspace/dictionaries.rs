@@ -20,9 +20,26 @@ impl Keyspace {
         (1..=DICTIONARIES).filter(exists).collect()
     }
 
-    /// The number of the dictionary that is used to compress new strings, or 0 for none.
+    /// The number of the newest dictionary, or 0 if values are compressed without any.
     pub(in crate::store) fn current_dictionary(&self, reader: &Reader<'_>) -> u8 {
         reader.load(root::current_dictionary_at(self.root())) as u8
+    }
+
+    /// The number of the dictionary that fits `plain` best, or 0 for none.
+    pub(super) fn dictionary_for(&self, reader: &Reader<'_>, plain: &[u8]) -> u8 {
+        /// With this lead, the current dictionary replaces an older one for the same kind of values.
+        const LEAD: usize = 2;
+        let current = self.current_dictionary(reader);
+        let mut numbers = self.dictionaries(reader);
+        numbers.retain(|number| *number == current || !self.compression.is_retiring(*number));
+        if current == 0 || numbers.len() == 1 {
+            return current;
+        }
+        let fit = |number: &u8| {
+            let fit = reader.with_dictionary(*number, |with| Some(with?.fit(plain)))?;
+            Some(fit + LEAD * usize::from(*number == current))
+        };
+        numbers.into_iter().max_by_key(fit).unwrap_or(current)
     }
 
     /// Makes `bytes` the current dictionary, in a separate transaction. The caller must hold the lock of at least one slot, so that no
@@ -49,6 +66,7 @@ impl Keyspace {
         let current_at = Offset::from_raw(root::current_dictionary_at(self.root()));
         tx.publish_u64(current_at, number.into())?;
         tx.commit();
+        self.compression.set_retiring(number, false);
         Ok(())
     }
 
@@ -67,6 +85,9 @@ impl Keyspace {
         numbers: &[u8],
     ) -> Result<(), StoreError> {
         writer.state.has_dictionary_words = true;
+        for number in numbers {
+            self.compression.set_retiring(*number, true);
+        }
         if numbers.contains(&self.current_dictionary(&writer.reader())) {
             writer.store(root::current_dictionary_at(self.root()), 0)?;
         }

@@ -9,6 +9,7 @@ pub(super) mod interest;
 pub(super) mod journal;
 pub(super) mod key_cycle;
 pub(super) mod key_dues;
+mod kinds;
 mod last_writes;
 mod layout;
 mod locking;

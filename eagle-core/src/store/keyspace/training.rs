@@ -4,19 +4,30 @@
 //! of a pause is measured in bytes of compressed strings, and each pause is twice as long as the previous one. A pause ends early if
 //! strings shrink much less than the samples did, because this means that the kind of data has changed.
 //!
-//! Each training also gets some samples of the earlier ones. So the current dictionary can take over the values of a retired one, and kinds
-//! of data that alternate end up in one dictionary.
+//! The dictionary that takes the last free number also learns from samples of the earlier trainings. So it can take over the values of the
+//! dictionary that is retired next.
+//!
+//! If the new samples have several [kinds](super::kinds) that do not fit into one dictionary, a *training by kind* follows without a pause.
+//! It takes more samples, and makes a dictionary for each kind.
 
-use super::Keyspace;
+use super::{Keyspace, kinds};
 use crate::store::blocks::Reader;
 use crate::store::encoding::compressed::{Compressed, Dictionary, compress};
 use crate::store::root::DICTIONARIES;
 
+/// The size of the samples for one dictionary. With a sixth of it, values may take a third more room.
 const SAMPLES_BYTES: usize = 1 << 20;
 /// The total size of the samples for the first dictionary, in the test mode that compresses all strings. It is small, so that short tests
 /// get a dictionary.
 const FEW_SAMPLES_BYTES: usize = 16 << 10;
 const SAMPLE_BYTES_MAX: usize = 4096;
+
+/// The first dictionary for all kinds takes a number too.
+const KINDS_MAX: usize = DICTIONARIES as usize - 1;
+
+/// A new dictionary must save one part in so many. That of a kind must save more, because a few such take all numbers.
+const GAIN_SHARE: usize = 10;
+const KIND_GAIN_SHARE: usize = 5;
 
 /// One in this many samples is held back from training, and is used to evaluate the dictionary.
 const JUDGES_ONE_IN: usize = 8;
@@ -45,6 +56,8 @@ pub(super) struct Training {
     flushes: u64,
     kept: Vec<Vec<u8>>,
     misfits: Misfits,
+    /// The number of kinds, if these samples are for a training by kind. Otherwise 0.
+    kinds: usize,
 }
 
 /// Values that were compressed after the kind of data had changed, but before a dictionary for them was ready. For each dictionary, it has the
@@ -74,7 +87,7 @@ impl Training {
                 >= if needs_few {
                     FEW_SAMPLES_BYTES
                 } else {
-                    SAMPLES_BYTES
+                    SAMPLES_BYTES * self.kinds.max(1)
                 };
             return;
         }
@@ -92,9 +105,15 @@ impl Training {
         }
     }
 
+    fn awaits_samples(&self) -> bool {
+        self.kinds > 0 && !self.is_ready && self.plain_bytes >= SAMPLES_BYTES
+    }
+
     /// If enough samples have been collected, returns them and begins a pause in sampling. Otherwise returns `None`.
     fn take(&mut self) -> Option<Training> {
-        let pause_windows = (2 * self.pause_windows).clamp(FIRST_PAUSE_WINDOWS, PAUSE_WINDOWS_MAX);
+        let factor = if self.kinds == 0 { 2 } else { 1 };
+        let pause_windows =
+            (factor * self.pause_windows).clamp(FIRST_PAUSE_WINDOWS, PAUSE_WINDOWS_MAX);
         let next = Training {
             pause_windows,
             windows_left: pause_windows,
@@ -106,12 +125,52 @@ impl Training {
     }
 }
 
-/// A dictionary that is not yet in the pool.
+/// Dictionaries that are not yet in the pool, the one that saves most first.
 pub(in crate::store) struct Trained {
-    bytes: Vec<u8>,
+    dictionaries: Vec<(Vec<u8>, Trial)>,
     flushes: u64,
-    /// The dictionary that it replaces, and the percentage for [`Misfits`], if that dictionary did much worse.
-    misfits: Option<(u8, usize)>,
+}
+
+/// How a new dictionary compresses the samples that were held back from its training.
+#[derive(Clone, Copy)]
+struct Trial {
+    plain_bytes: usize,
+    /// With the pool's dictionaries, and with the new one.
+    before_bytes: usize,
+    after_bytes: usize,
+    /// The pool's dictionary that most of these samples get.
+    replaced: u8,
+}
+
+impl Trial {
+    /// Whether the new dictionary saves more than one part in `share`.
+    fn saves(&self, share: usize) -> bool {
+        self.after_bytes < self.before_bytes - self.before_bytes / share
+    }
+
+    fn percent(&self, bytes: usize) -> usize {
+        100 * bytes / self.plain_bytes
+    }
+
+    /// The percentage for [`Misfits`], if the replaced dictionary did much worse.
+    fn misfit_percent(&self) -> Option<usize> {
+        let much_less = self.before_bytes - self.before_bytes / 4;
+        (self.after_bytes < much_less).then(|| self.percent(much_less))
+    }
+}
+
+/// The samples that evaluate a dictionary.
+fn judges<'s>(samples: &[&'s [u8]]) -> impl Iterator<Item = &'s [u8]> {
+    samples.iter().copied().step_by(JUDGES_ONE_IN)
+}
+
+/// Trains a dictionary on `kept`, and on those `samples` that are no judges.
+fn teach(kept: &[Vec<u8>], samples: &[&[u8]]) -> Option<Dictionary> {
+    let taught = samples.chunks(JUDGES_ONE_IN).flat_map(|group| &group[1..]);
+    // zstd learns from the first three quarters of the samples only.
+    Dictionary::train(&Vec::from_iter(
+        kept.iter().map(Vec::as_slice).chain(taught.copied()),
+    ))
 }
 
 /// Leaves out samples at even distances, until the rest are few enough to be kept.
@@ -124,50 +183,89 @@ fn thinned(mut samples: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
 }
 
 impl Keyspace {
-    /// Trains a dictionary if enough samples are ready. Training takes about a tenth of a second. Returns the new dictionary only if it
-    /// saves a tenth more than the current dictionary does.
+    /// Trains if enough samples are ready, which takes about a tenth of a second for each dictionary. Returns only dictionaries that save
+    /// enough, compared with those of the pool.
     pub(in crate::store) fn train(&self) -> Option<Trained> {
-        // Without a free number, the samples wait until the compressor has retired a dictionary.
-        if !self.compression.training.lock().is_ready
-            || self.dictionaries(&self.reader(&self.pin())).len() == usize::from(DICTIONARIES)
-        {
+        if !self.compression.training.lock().is_ready {
             return None;
         }
-        let Training {
-            samples,
-            flushes,
-            mut kept,
-            ..
-        } = self.compression.training.lock().take()?;
-        let groups = || samples.chunks(JUDGES_ONE_IN);
-        // zstd learns from the first three quarters of the samples only.
-        let taught = kept.iter().chain(groups().flat_map(|group| &group[1..]));
-        let new = Dictionary::train(&Vec::from_iter(taught.map(Vec::as_slice)));
-        let bytes_with = |dictionary: Option<&Dictionary>| -> Option<usize> {
-            groups()
-                .map(|group| Some(compress(&group[0], 0, dictionary)?.len()))
-                .sum()
-        };
-        let (after, guard) = (bytes_with(new.as_ref())?, self.pin());
-        let reader = self.reader(&guard);
-        let current = self.current_dictionary(&reader);
-        let before = reader.with_dictionary(current, bytes_with)?;
-        let new = new.filter(|_| after < before - before / 10);
-        let percent = |bytes| 100 * bytes / groups().map(|group| group[0].len()).sum::<usize>();
-        if new.is_some() {
-            kept.extend(groups().map(|group| group[0].clone()));
+        let free = usize::from(DICTIONARIES) - self.dictionaries(&self.reader(&self.pin())).len();
+        // Without a free number, the samples wait until the compressor has retired a dictionary.
+        let mut taken = (free > 0).then(|| self.compression.training.lock().take())??;
+        let kinds = kinds::sort(&taken.samples, free.min(KINDS_MAX));
+        let (mut dictionaries, mut usual_percent, mut next_kinds) = (Vec::new(), None, 0);
+        if taken.kinds > 0 && kinds.len() > 1 {
+            dictionaries.extend(kinds.iter().filter_map(|kind| {
+                let new = teach(&[], kind)?;
+                let trial = self
+                    .try_out(&new, kind)
+                    .filter(|it| it.saves(KIND_GAIN_SHARE))?;
+                Some((new.bytes, trial))
+            }));
+            dictionaries.sort_by_key(|(_, trial)| !(trial.before_bytes - trial.after_bytes));
+        } else {
+            let samples = Vec::from_iter(taken.samples.iter().map(Vec::as_slice));
+            let new = teach(if free == 1 { &taken.kept } else { &[] }, &samples)?;
+            let trial = self.try_out(&new, &samples)?;
+            let is_new = |kind: &Vec<_>| {
+                self.try_out(&new, kind)
+                    .is_some_and(|it| it.saves(GAIN_SHARE))
+            };
+            if kinds.len() > 1 && kinds.iter().any(is_new) {
+                next_kinds = kinds.len();
+            }
+            usual_percent = Some(trial.percent(trial.before_bytes));
+            if trial.saves(GAIN_SHARE) {
+                usual_percent = Some(trial.percent(trial.after_bytes));
+                taken.kept.extend(judges(&samples).map(<[u8]>::to_vec));
+                dictionaries.push((new.bytes, trial));
+            }
         }
-        let mut training = self.compression.training.lock();
+        let (mut training, flushes) = (self.compression.training.lock(), taken.flushes);
         if training.flushes == flushes {
-            training.usual_percent = Some(percent(if new.is_some() { after } else { before }));
-            training.kept = thinned(kept);
+            (training.usual_percent, training.kept) = (usual_percent, thinned(taken.kept));
+            if next_kinds > 0 {
+                (training.kinds, training.windows_left) = (next_kinds, 0);
+                (training.plain_bytes, training.stored_bytes) = (0, 0);
+            }
         }
-        let much_less = before - before / 4;
-        Some(Trained {
-            bytes: new?.bytes,
+        (!dictionaries.is_empty()).then_some(Trained {
+            dictionaries,
             flushes,
-            misfits: (after < much_less).then(|| (current, percent(much_less))),
         })
+    }
+
+    fn try_out(&self, new: &Dictionary, samples: &[&[u8]]) -> Option<Trial> {
+        let guard = self.pin();
+        let reader = self.reader(&guard);
+        let (mut plain_bytes, mut before_bytes, mut after_bytes) = (0, 0, 0);
+        let mut uses = [0; DICTIONARIES as usize + 1];
+        for judge in judges(samples) {
+            let bytes_with = |with: Option<&Dictionary>| Some(compress(judge, 0, with)?.len());
+            let number = self.dictionary_for(&reader, judge);
+            *uses.get_mut(usize::from(number))? += 1;
+            plain_bytes += judge.len();
+            before_bytes += reader.with_dictionary(number, bytes_with)?;
+            after_bytes += bytes_with(Some(new))?;
+        }
+        let replaced = (0..=DICTIONARIES).max_by_key(|number| uses[usize::from(*number)])?;
+        Some(Trial {
+            plain_bytes,
+            before_bytes,
+            after_bytes,
+            replaced,
+        })
+    }
+
+    /// Whether a training by kind waits for more samples, and could do without them.
+    pub(in crate::store) fn awaits_samples(&self) -> bool {
+        self.compression.training.lock().awaits_samples()
+    }
+
+    /// Lets a training by kind go on with the samples that it has. Call it when no more are to be expected.
+    pub fn end_sampling(&self) {
+        let mut training = self.compression.training.lock();
+        training.is_ready |= training.awaits_samples();
     }
 
     /// The values that each new dictionary should try again.
@@ -175,20 +273,26 @@ impl Keyspace {
         self.compression.training.lock().misfits
     }
 
-    /// Makes a trained dictionary the current one. The caller must hold the lock of at least one slot.
+    /// Adds trained dictionaries, as far as there is room. The caller must hold the lock of at least one slot.
     pub(in crate::store) fn adopt(&self, reader: &Reader<'_>, trained: &Trained) {
-        let is_valid = self.compression.training.lock().flushes == trained.flushes;
-        let Some(added) = is_valid.then(|| self.add_dictionary(reader, &trained.bytes)) else {
-            return;
-        };
-        let mut training = self.compression.training.lock();
-        if added.is_err() {
-            training.windows_left = training.windows_left.min(FIRST_PAUSE_WINDOWS);
+        if self.compression.training.lock().flushes != trained.flushes {
             return;
         }
-        training.misfits.0[usize::from(self.current_dictionary(reader))] = None;
-        if let Some((number, percent)) = trained.misfits {
-            training.misfits.0[usize::from(number)] = Some(percent);
+        let mut lowest = Misfits::default();
+        for (bytes, trial) in &trained.dictionaries {
+            let added = self.add_dictionary(reader, bytes);
+            let mut training = self.compression.training.lock();
+            if added.is_err() {
+                training.windows_left = training.windows_left.min(FIRST_PAUSE_WINDOWS);
+                return;
+            }
+            training.misfits.0[usize::from(self.current_dictionary(reader))] = None;
+            if let Some(percent) = trial.misfit_percent() {
+                // Several kinds may have shared the replaced dictionary.
+                let number = usize::from(trial.replaced);
+                lowest.0[number] = Some(percent.min(lowest.0[number].unwrap_or(percent)));
+                training.misfits.0[number] = lowest.0[number];
+            }
         }
     }
 

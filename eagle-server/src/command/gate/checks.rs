@@ -127,6 +127,9 @@ pub(super) fn memory_within_limit(
         {
             Err(Stop::Wait(WAIT_FOR_ROOM))
         }
+        Some(Room::Compressing) if may_wait(batch, session, request) => {
+            Err(Stop::Wait(WAIT_FOR_ROOM))
+        }
         Some(Room::None) if denies_oom(batch, session, request) => {
             thread
                 .node

@@ -37,6 +37,8 @@ pub enum Room {
     Enough,
     /// There is too much data, but keys are being deleted.
     Making,
+    /// There is too much data, but the compressor may make room, so no key is deleted yet. Writes must wait.
+    Compressing,
     /// There is too much data, and nothing may be deleted.
     None,
 }
@@ -122,6 +124,10 @@ impl Evictor<'_> {
         // the oldest.
         if self.node.storage.pressure.awaits_access_times.load(Relaxed) {
             return self.fall_behind();
+        }
+        if self.node.spares_keys(config) {
+            self.node.storage.evicting.store(true, Relaxed);
+            return Room::Compressing;
         }
         let started = Instant::now();
         let time_max = time_max(memory.maxmemory_eviction_tenacity);
