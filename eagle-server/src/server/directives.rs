@@ -116,6 +116,7 @@ fn follow_compression(node: &Arc<Node>) {
             if !change.is_undo && is_set("compression") && !is_set("string-compression") {
                 memory.string_compression = memory.compression;
             }
+            change.new.follow_string_compression();
             if let Some(node) = weak.upgrade() {
                 node.apply_compression(Some(Modes::of(change.new)));
                 node.wake_background();

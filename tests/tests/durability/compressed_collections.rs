@@ -201,7 +201,7 @@ fn compression_sets_string_compression_which_alone_leaves_collections_plain() {
         (launch("yes"), "yes yes"),
         (durable(), "yes yes"),
         (durable().option("compression", "no"), "no no"),
-        (durable().option("string-compression", "no"), "yes no"),
+        (durable().option("string-compression", "no"), "no no"),
     ] {
         assert_eq!(modes(&mut launch.start().client()), expected);
     }
@@ -210,7 +210,8 @@ fn compression_sets_string_compression_which_alone_leaves_collections_plain() {
     for (change, expected, is_compressed) in [
         ("string-compression all", "no all", false),
         ("compression all", "all all", true),
-        ("string-compression no", "all no", false),
+        ("string-compression no", "no no", false),
+        ("compression all", "all all", true),
         ("compression no", "no no", false),
     ] {
         call(&mut client, &format!("CONFIG SET {change}")).assert_ok();

@@ -34,6 +34,7 @@ mod extremes;
 mod failed_writes;
 mod failing_disk;
 mod file_law;
+mod fitting;
 mod following;
 mod full_disk;
 mod full_pool;

@@ -183,6 +183,11 @@ impl<'a> Peer<'a> {
         })
     }
 
+    /// Whether it is EagleDB, and compresses values of all types.
+    pub(crate) fn compresses(&mut self) -> Result<bool, Failure> {
+        Ok(self.is_on("compression")? && self.is_on("string-compression")?)
+    }
+
     /// Runs commands as a pipeline, in the database `db`. The inner errors are refusals. Database 0 is selected afterwards.
     pub(crate) fn try_call_all(
         &mut self,

@@ -1,11 +1,12 @@
 //! An estimate of how well the values of a snapshot shrink in a server with `compression yes`.
 //!
-//! Samples of the values are joined and compressed together, which comes close to the gain of a dictionary.
+//! Samples of the values are joined and compressed together, which comes close to the gain of a dictionary. The first half
+//! of each group stands for the dictionaries, so only the rest counts.
 
 /// One byte in so many becomes part of a sample, after the first group.
 const SAMPLED_ONE_IN: u64 = 16;
 const SAMPLE_BYTES_MAX: usize = 4096;
-const GROUP_BYTES: usize = 128 << 10;
+const GROUP_BYTES: usize = 512 << 10;
 
 /// Values that are compressed one by one take about a fifth more than joined ones.
 const APART_FACTOR: f64 = 1.2;
@@ -43,8 +44,13 @@ impl Shrinkage {
 
     fn end_group(&mut self) {
         let stored =
-            zstd::bulk::compress(&self.group, 3).map_or(self.group.len(), |stored| stored.len());
-        let share = (APART_FACTOR * stored as f64 / self.group.len().max(1) as f64).min(1.0);
+            |bytes: &[u8]| zstd::bulk::compress(bytes, 3).map_or(bytes.len(), |it| it.len());
+        // A server with so few data has no dictionary.
+        let has_dictionary = self.plain_bytes > 0 || self.group.len() >= GROUP_BYTES;
+        let first = &self.group[..usize::from(has_dictionary) * self.group.len() / 2];
+        let rest = stored(&self.group).saturating_sub(stored(first));
+        let share =
+            (APART_FACTOR * rest as f64 / (self.group.len() - first.len()).max(1) as f64).min(1.0);
         self.stored_bytes += share * self.group_stands_for as f64;
         self.plain_bytes += std::mem::take(&mut self.group_stands_for);
         self.group.clear();

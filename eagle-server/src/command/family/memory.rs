@@ -7,10 +7,12 @@ use super::info::data::databases;
 use super::info::process::{client_bytes, percent, ratio};
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
-use crate::command::request::errors;
+use crate::command::request::errors::{self, CommandError};
+use crate::command::request::permission;
 use crate::command::request::spec::{
     Command, Docs, Family, Flags, KeyFlags, KeySpec, Scope, Traits, help_row,
 };
+use crate::command::request::table::{Lookup, table};
 use eagle_core::store::{KeyInfo, Overhead, Usage, View};
 use eagle_metrics::process;
 
@@ -41,7 +43,7 @@ const REPORT_TIPS: &[&str] = &[
 ];
 
 /// MEMORY USAGE key [SAMPLES count] -- how many bytes a key and its value take, with the key's share of its
-/// slot's table.
+/// slot's table. A compressed value counts with its plain size, unless an administrator adds STORED.
 const USAGE: Command = Command::new(
     "usage",
     -3,
@@ -62,8 +64,13 @@ const USAGE: Command = Command::new(
 fn usage(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     const SAMPLES_DEFAULT: usize = 5;
     let key = args.word()?;
-    let mut samples = SAMPLES_DEFAULT;
+    let (mut samples, mut is_stored) = (SAMPLES_DEFAULT, false);
     while !args.is_empty() {
+        if args.accept("STORED") {
+            require_slot_moves(cx)?;
+            is_stored = true;
+            continue;
+        }
         if args.len() < 2 || !args.accept("SAMPLES") {
             return Err(errors::SYNTAX);
         }
@@ -73,12 +80,27 @@ fn usage(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
             _ => usize::try_from(count).unwrap_or(usize::MAX),
         };
     }
-    match cx.view.plain_bytes(cx.db(), key, samples) {
+    let (view, db) = (&cx.view, cx.db());
+    let stored = || Some(view.find(db, key)?.bytes() + view.value_bytes(db, key, samples)?);
+    let bytes = match is_stored {
+        true => stored(),
+        false => view.plain_bytes(db, key, samples),
+    };
+    match bytes {
         Some(bytes) => {
             let bytes = bytes + cx.view.record_bytes(cx.db(), key);
             cx.reply_integer(bytes as i64)
         }
         None => cx.reply_null(),
+    }
+}
+
+/// Fails unless the client may move slots. A compressed size would let any other user confirm a guess at a value that it may not read.
+fn require_slot_moves(cx: &Context<'_>) -> Result<(), CommandError> {
+    let argv: &[&[u8]] = &[b"cluster", b"setslot", b"0", b"stable"];
+    match table().lookup(argv) {
+        Lookup::Found(entry) => permission::require(cx, entry, argv),
+        _ => Err(errors::SYNTAX),
     }
 }
 

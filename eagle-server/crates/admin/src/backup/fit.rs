@@ -65,10 +65,7 @@ fn check_lengths(peer: &mut Peer<'_>, stored: &Stored) -> Result<(), Failure> {
 
 /// About how many bytes the backup's keys of these slots take in this server.
 fn needed_bytes(peer: &mut Peer<'_>, slots: &SlotSet, stored: &Stored) -> Result<u64, Failure> {
-    let release = Release::of(&peer.info()?);
-    let compresses = release == Release::EagleDb
-        && peer.is_on("compression")?
-        && peer.is_on("string-compression")?;
+    let (release, compresses) = (Release::of(&peer.info()?), peer.compresses()?);
     Ok(stored
         .contents()
         .map(|contents| contents.memory_of(slots, release, compresses))

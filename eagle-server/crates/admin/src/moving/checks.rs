@@ -3,7 +3,7 @@
 use crate::outcome::{Failure, counted, fail, say, warn};
 use crate::peer::{Info, Peer, items_of, part, text_of};
 use crate::release::Release;
-use crate::snapshot::{self, Tally};
+use crate::snapshot::{self, Contents, Tally};
 use crate::waiting;
 use eagle_cluster::SlotSet;
 use eagle_core::resp::Reply;
@@ -15,6 +15,8 @@ use std::io;
 pub struct Findings {
     obstacles: Vec<String>,
     warnings: Vec<String>,
+    /// [`check_data`] follows, which knows better how much memory the data need if they get compressed.
+    pub is_data_checked: bool,
 }
 
 impl Findings {
@@ -105,11 +107,11 @@ impl Findings {
             ));
         }
         let limit = new_info.number("maxmemory");
-        if limit != 0 && limit < used {
-            let form = if expansion > 0 {
-                " without compression"
-            } else {
-                ""
+        let will_shrink = will_shrink(old, new)?;
+        if limit != 0 && limit < used && !(will_shrink && self.is_data_checked) {
+            let form = match expansion > 0 || will_shrink {
+                true => " without compression",
+                false => "",
             };
             self.warning(format!(
                 "{} uses {}{form}, and maxmemory of {} is {}: after the handover it may evict keys or refuse writes.",
@@ -356,6 +358,11 @@ fn expansion_bytes(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<u64, Failur
     Ok(u64::from(!fits) * pool.number("compression_saved_bytes"))
 }
 
+/// Whether only the new server compresses its values.
+fn will_shrink(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<bool, Failure> {
+    Ok(new.compresses()? && !old.compresses()?)
+}
+
 /// The dialect of EagleDB, or the one that is closest to another server. `None` if the server does not report it.
 fn dialect_of(peer: &mut Peer<'_>, info: &Info) -> Result<Option<String>, Failure> {
     Ok(match Release::of(info).dialect() {
@@ -387,13 +394,36 @@ pub fn flags_of(peer: &mut Peer<'_>, command: &str) -> Result<Known, Failure> {
 }
 
 /// Reads a whole snapshot of `old` as EagleDB would load it, and keeps nothing. Fails if `new` cannot hold all of it.
-/// Returns the number of keys.
-pub fn read_all_data(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<u64, Failure> {
+pub fn read_all_data(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<Contents, Failure> {
     let (keys, tally) = (old.section("keyspace")?.keys(), Tally::default());
     let read = || snapshot::fetch(old, &SlotSet::full(), io::sink(), &tally);
     let contents = waiting::showing(|| tally.line(keys), read)?;
     let info = new.info()?;
     contents.check_held_by(&new.address, &info)?;
+    Ok(contents)
+}
+
+/// Like [`read_all_data`], and says how much memory compression will save. Returns the number of keys.
+pub fn check_data(old: &mut Peer<'_>, new: &mut Peer<'_>) -> Result<u64, Failure> {
+    let contents = read_all_data(old, new)?;
+    if contents.keys == 0 || !will_shrink(old, new)? {
+        return Ok(contents.keys);
+    }
+    let (used, info) = (old.info()?.number("used_memory"), new.info()?);
+    let needed = info.number("used_memory_startup")
+        + contents.memory_of(&SlotSet::full(), Release::EagleDb, true);
+    let (needed_text, address) = (human_bytes(needed), &new.address);
+    say(&format!(
+        "By a compressed sample, {address} will use about {needed_text}, and so save {}.",
+        human_bytes(used.saturating_sub(needed))
+    ));
+    let limit = info.number("maxmemory");
+    if (1..needed).contains(&limit) {
+        warn(&format!(
+            "{address} will use about {needed_text}, and its maxmemory is {}: after the handover it may evict keys or refuse writes.",
+            human_bytes(limit)
+        ));
+    }
     Ok(contents.keys)
 }
 

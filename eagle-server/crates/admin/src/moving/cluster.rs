@@ -44,7 +44,7 @@ pub fn run(options: &Move, mut seed: Peer<'_>) -> Result<(), Failure> {
         let read = |shard: &Shard| {
             let mut primary = Peer::node(&shard.primary.address, access);
             primary.cluster_info()?;
-            checks::read_all_data(
+            checks::check_data(
                 &mut primary,
                 &mut Peer::node(&shard.newcomers[0].address, access),
             )
@@ -153,6 +153,7 @@ fn plan(options: &Move, seed: &mut Peer<'_>) -> Result<(Layout, Vec<Shard>, Mixi
     findings.tell()?;
     let mut shards = deal_out(&layout, newcomers)?;
     let mut findings = Findings::default();
+    findings.is_data_checked = options.check;
     for shard in &mut shards {
         let mut old = Peer::node(&shard.primary.address, access);
         // After a CLUSTER command, a proxying node counts only its own keys.

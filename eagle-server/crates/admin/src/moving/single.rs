@@ -87,7 +87,7 @@ pub fn run<'a>(
     (single.check_clients(options.copy_users))
         .map_err(|failure| failure.and("Nothing was changed."))?;
     if options.check {
-        let keys = counted(single.read_all_data()?, "key");
+        let keys = counted(single.check_data()?, "key");
         say(&format!(
             "It can be moved, with its {keys}. Nothing was changed."
         ));
@@ -98,7 +98,7 @@ pub fn run<'a>(
             || modules::has_older(&single.new.info()?, &single.old.info()?))
     {
         // Replication deletes the new server's keys, or may end that server, so first check that the move can succeed.
-        single.read_all_data()?;
+        single.check_data()?;
     }
     single.tell_versions(stage)?;
     single.follow(stage)?;
@@ -145,6 +145,7 @@ impl Single<'_> {
             false => Stage::Apart,
         };
         let mut findings = Findings::default();
+        findings.is_data_checked = self.options.check;
         self.check_old(&old, &mut findings)?;
         if stage == Stage::Apart {
             self.check_new(&new, &mut findings);
@@ -248,8 +249,8 @@ impl Single<'_> {
         }
     }
 
-    fn read_all_data(&mut self) -> Result<u64, Failure> {
-        checks::read_all_data(&mut self.old, &mut self.new)
+    fn check_data(&mut self) -> Result<u64, Failure> {
+        checks::check_data(&mut self.old, &mut self.new)
             .map_err(|failure| failure.and("Nothing was changed."))
     }
 

@@ -42,11 +42,15 @@ pub(super) fn bytes(
     let mut bytes = vec![0; SLOT_COUNT.into()];
     for node in nodes {
         let mut peer = Peer::node(&node.address, access);
+        let mut asks_stored = true;
         let slots: Vec<u16> = node.slots.iter().collect();
         for db in peer.filled_databases()? {
             for slots in slots.chunks(SLOTS_AT_ONCE) {
                 show(node, slots[0]);
-                for (slot, size) in slots.iter().zip(sizes(&mut peer, db, slots)?) {
+                for (slot, size) in slots
+                    .iter()
+                    .zip(sizes(&mut peer, db, slots, &mut asks_stored)?)
+                {
                     bytes[usize::from(*slot)] += size;
                 }
             }
@@ -56,7 +60,12 @@ pub(super) fn bytes(
 }
 
 /// The estimated bytes of each slot in one database.
-fn sizes(peer: &mut Peer<'_>, db: u64, slots: &[u16]) -> Result<Vec<u64>, Failure> {
+fn sizes(
+    peer: &mut Peer<'_>,
+    db: u64,
+    slots: &[u16],
+    asks_stored: &mut bool,
+) -> Result<Vec<u64>, Failure> {
     let ask = |slot: &u16| {
         let slot = slot.to_string();
         let count = request(&["CLUSTER", "COUNTKEYSINSLOT", &slot]);
@@ -66,18 +75,8 @@ fn sizes(peer: &mut Peer<'_>, db: u64, slots: &[u16]) -> Result<Vec<u64>, Failur
         ]
     };
     let listed = peer.call_all(db, slots.iter().flat_map(ask))?;
-    let usage = |key| request(&[&b"MEMORY"[..], b"USAGE", key]);
-    let requests: Vec<_> = listed.iter().flat_map(strings_of).map(usage).collect();
-    let usages = peer.try_call_all(db, &requests)?;
-    // A key may have been deleted or moved meanwhile, which is answered with null or with a redirection.
-    let is_denial = |refusal: &&String| refusal.starts_with("NOPERM") || refusal.starts_with("ERR");
-    if let Some(refusal) = usages
-        .iter()
-        .filter_map(|usage| usage.as_ref().err())
-        .find(is_denial)
-    {
-        return fail(format!("{} refuses MEMORY USAGE: {refusal}", peer.address));
-    }
+    let keys = Vec::from_iter(listed.iter().flat_map(strings_of));
+    let usages = usages(peer, db, &keys, asks_stored)?;
     let mut usages = usages.iter();
     let estimate = |replies: &[Reply; 2]| {
         let samples = usages.by_ref().take(strings_of(&replies[1]).count());
@@ -86,6 +85,30 @@ fn sizes(peer: &mut Peer<'_>, db: u64, slots: &[u16]) -> Result<Vec<u64>, Failur
         mean.saturating_mul(number_of(&replies[0]).unwrap_or(0))
     };
     Ok(listed.as_chunks::<2>().0.iter().map(estimate).collect())
+}
+
+/// The replies to MEMORY USAGE. Only with the option STORED does a compressed value count as in `used_memory`. Clears `asks_stored` if the
+/// server refuses that option, as Redis does.
+fn usages(
+    peer: &mut Peer<'_>,
+    db: u64,
+    keys: &[&[u8]],
+    asks_stored: &mut bool,
+) -> Result<Vec<Result<Reply, String>>, Failure> {
+    let words = 3 + usize::from(*asks_stored);
+    let usage = |key: &&[u8]| request(&[&b"MEMORY"[..], b"USAGE", key, b"STORED"][..words]);
+    let replies = peer.try_call_all(db, &Vec::from_iter(keys.iter().map(usage)))?;
+    // A key may have been deleted or moved meanwhile, which is answered with null or with a redirection.
+    let is_denial = |refusal: &&String| refusal.starts_with("NOPERM") || refusal.starts_with("ERR");
+    match replies
+        .iter()
+        .filter_map(|it| it.as_ref().err())
+        .find(is_denial)
+    {
+        Some(_) if std::mem::take(asks_stored) => usages(peer, db, keys, asks_stored),
+        Some(refusal) => fail(format!("{} refuses MEMORY USAGE: {refusal}", peer.address)),
+        None => Ok(replies),
+    }
 }
 
 fn load(access: &Access, cluster: &Cluster, seconds: u16) -> Result<Vec<u64>, Failure> {

@@ -2,6 +2,7 @@
 
 use super::Config;
 use super::directive::find;
+use super::topic::StringCompression;
 
 impl Config {
     /// Sets the defaults that the values in `given` imply. Only the directives for whose names `is_unset` returns true are changed.
@@ -12,6 +13,15 @@ impl Config {
         self.take_passwords(given, &is_unset);
         if is_unset("string-compression") {
             self.memory.string_compression = self.memory.compression;
+        }
+        self.follow_string_compression();
+    }
+
+    /// `string-compression no` and `undo` apply to all types, so `compression` gets that value too.
+    pub fn follow_string_compression(&mut self) {
+        let strings = self.memory.string_compression;
+        if matches!(strings, StringCompression::No | StringCompression::Undo) {
+            self.memory.compression = strings;
         }
     }
 
