@@ -58,6 +58,17 @@ impl ReadScope {
     pub fn has_lent(&self) -> bool {
         HELD.get() > self.held
     }
+
+    /// Ends the scope, but passes its bytes on to the scope around it while the thread holds few. Returns whether they stay valid.
+    #[inline]
+    pub fn try_pass_on(self) -> bool {
+        const HELD_BYTES_MAX: usize = 512 << 10;
+        let stay = !self.has_lent() || HELD.get() <= HELD_BYTES_MAX;
+        if stay {
+            std::mem::forget(self);
+        }
+        stay
+    }
 }
 
 impl Drop for ReadScope {

@@ -86,6 +86,12 @@ impl<'a> PackedZset<'a> {
         PackedZsetIter(*self)
     }
 
+    /// The same without formatting the members that are numbers.
+    pub(crate) fn texts(&self) -> impl Iterator<Item = (Text<'a>, f64)> {
+        self.spans()
+            .map(|(_, stored)| (stored.member, stored.score()))
+    }
+
     /// The scores in order.
     pub(crate) fn scores(&self) -> impl Iterator<Item = f64> {
         self.spans().map(|(_, stored)| stored.score())

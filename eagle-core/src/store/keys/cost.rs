@@ -18,6 +18,7 @@ use crate::store::types::stream::entry::stream_bytes;
 use crate::store::types::zset::dense;
 use crate::store::types::{self, Type};
 use crate::store::view::View;
+use crate::sync::scratch::ReadScope;
 
 /// What a database takes for finding its keys, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -149,7 +150,7 @@ impl View<'_> {
         key: &[u8],
         measure: impl Fn(&Type, &Reader<'_>, &Blob) -> u64,
     ) -> Option<u64> {
-        let slot = self.slot_of(key);
+        let (slot, _scope) = (self.slot_of(key), ReadScope::begin());
         let read = self.read(slot, |reader| {
             let blob = self.lookup(reader, db, slot, key)?.blob;
             assert!(

@@ -16,15 +16,16 @@ use crate::sync::scratch::{self, ReadScope};
 /// At most this many sets are searched for a member together.
 const OPEN_MAX: usize = 16;
 
-/// A set that exists. It takes no memory for its members until it is [opened](Operand::open).
+/// A set that exists. Only the first compressed ones stay decompressed. The others are decompressed each time that they are
+/// [opened](Operand::open).
 #[derive(Clone, Copy)]
 pub struct Operand<'v, 'a> {
     view: &'v View<'a>,
     db: u8,
     key: &'v [u8],
     len: u64,
-    /// The set, if it is not compressed.
-    plain: Option<SetRef<'v, 'a>>,
+    /// The set, unless it is one of too many compressed ones.
+    held: Option<SetRef<'v, 'a>>,
 }
 
 impl<'v, 'a> Operand<'v, 'a> {
@@ -40,7 +41,7 @@ impl<'v, 'a> Operand<'v, 'a> {
             db,
             key,
             len: set.len(),
-            plain: (!scope.has_lent()).then_some(set),
+            held: scope.try_pass_on().then_some(set),
         }))
     }
 
@@ -51,15 +52,13 @@ impl<'v, 'a> Operand<'v, 'a> {
 
     /// The members. A caller that opens many sets must read each in a [`ReadScope`].
     pub fn open(&self) -> SetRef<'v, 'a> {
-        let found = self
-            .plain
-            .or_else(|| self.view.set(self.db, self.key).ok()?);
+        let found = self.held.or_else(|| self.view.set(self.db, self.key).ok()?);
         found.expect("the set was found under this lock")
     }
 
-    /// Adds the members that are not in `seen` to it and to `members`. Those of a compressed set are copied.
+    /// Adds the members that are not in `seen` to it and to `members`. Those of a set that is not held are copied.
     fn add_unseen(&self, seen: &mut HashSet<Text<'a>>, members: &mut Vec<Text<'a>>) {
-        if let Some(set) = self.plain {
+        if let Some(set) = self.held {
             return members.extend(
                 set.iter()
                     .map(Text::canonical)

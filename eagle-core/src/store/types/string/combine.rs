@@ -5,8 +5,12 @@ use std::ops::Range;
 use super::large::{CHUNK_BYTES, Large, chunks};
 use crate::bits::bitmap;
 use crate::store::change::{Change, Place};
+use crate::store::encoding::compressed::PLAIN_BYTES_MAX;
 use crate::store::entry::{Encoding, Ttl, TypeCode};
 use crate::store::error::StoreError;
+
+/// The length of a range. A compressed source is decompressed for each range that it reaches, and this is its greatest length.
+const RANGE_BYTES: u64 = (PLAIN_BYTES_MAX as u64).next_multiple_of(CHUNK_BYTES);
 
 /// Appends the bytes of a range of the string to be made.
 pub(in crate::store) type MakeRange<'m> = &'m mut dyn FnMut(Range<u64>, &mut Vec<u8>);
@@ -22,21 +26,22 @@ impl Change<'_, '_> {
         make: MakeRange<'_>,
     ) -> Result<(), StoreError> {
         let mut directory = Vec::with_capacity(chunks(len) as usize);
-        let mut content = Vec::with_capacity(CHUNK_BYTES as usize);
-        for number in 0..chunks(len) {
-            let start = number * CHUNK_BYTES;
-            let range = start..len.min(start + CHUNK_BYTES);
-            content.clear();
-            make(range.clone(), &mut content);
-            content.resize((range.end - range.start) as usize, 0);
-            directory.push(match bitmap::first_other(&content, 0).is_some() {
-                true => {
-                    let chunk = self.writer.alloc(content.len().next_multiple_of(8))?;
-                    self.writer.fill(chunk, &content);
-                    chunk
-                }
-                false => 0,
-            });
+        let mut made = Vec::with_capacity(len.min(RANGE_BYTES) as usize);
+        for start in (0..len).step_by(RANGE_BYTES as usize) {
+            let range = start..len.min(start + RANGE_BYTES);
+            made.clear();
+            make(range.clone(), &mut made);
+            made.resize((range.end - range.start) as usize, 0);
+            for content in made.chunks(CHUNK_BYTES as usize) {
+                directory.push(match bitmap::first_other(content, 0).is_some() {
+                    true => {
+                        let chunk = self.writer.alloc(content.len().next_multiple_of(8))?;
+                        self.writer.fill(chunk, content);
+                        chunk
+                    }
+                    false => 0,
+                });
+            }
         }
         let large = Large::write(&mut self.writer, len, &directory)?;
         let form = (TypeCode::String, Encoding::Chunked);

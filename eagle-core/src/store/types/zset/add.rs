@@ -4,7 +4,7 @@ use hashbrown::HashMap;
 use hashbrown::hash_map::Entry as Slot;
 
 use super::dense;
-use super::edit::{ZsetForm, fits, sort};
+use super::edit::{SPLICED_MAX, ZsetForm, fits, sort};
 use super::sorted::Sorted;
 use crate::store::PREFETCH_MAX;
 use crate::store::change::{Change, Place};
@@ -158,8 +158,8 @@ impl Change<'_, '_> {
                 Ok(added)
             }
             Some(ZsetForm::Packed(packed) | ZsetForm::Dense(packed)) => {
-                if let [member] = members
-                    && let Some(added) = self.add_one_packed(place, packed, *member, rule)?
+                if members.len() <= SPLICED_MAX
+                    && let Some(added) = self.add_few_packed(place, packed, members, rule)?
                 {
                     return Ok(added);
                 }
@@ -215,36 +215,54 @@ impl Change<'_, '_> {
         Ok(done)
     }
 
-    /// Adds one member to a packed or dense set. `None`, and nothing done, if the set would not keep its form.
-    fn add_one_packed(
+    /// Adds members to a packed or dense set, one splice each. `None`, and nothing done, if the set would not keep its form.
+    fn add_few_packed(
         &mut self,
         place: &Place<'_>,
-        packed: PackedZset<'_>,
-        (name, score): Scored<'_>,
+        old: PackedZset<'_>,
+        members: &[Scored<'_>],
         rule: AddRule,
     ) -> Result<Option<Added>, StoreError> {
-        let (span, current) = packed.locate(name).unzip();
-        let mut done = Added::default();
-        match rule.judge(current, score) {
-            Verdict::PassedOver => {}
-            Verdict::NotANumber => done.not_a_number = true,
-            Verdict::Score(score) if current == Some(score) => done.score = Some(score),
-            Verdict::Score(score) => {
-                (done.added, done.updated) = (span.is_none().into(), span.is_some().into());
-                let (is_dense, len) = (dense::is_at(place), packed.len() + done.added);
-                let keeps_form = match is_dense {
-                    true => dense::can_keep(score) && self.wants_dense(place),
-                    false => span.is_some() || fits(self.keyspace.settings(), len, name.len()),
-                };
-                let value = keeps_form.then(|| packed.with(span, (name, score)));
-                let Some(value) =
-                    value.filter(|value| !is_dense || dense::can_hold(len, value.len()))
-                else {
-                    return Ok(None);
-                };
-                done.score = Some(score);
-                self.put_packed(place, &value)?;
+        let (mut done, mut value, is_dense) =
+            (Added::default(), None::<Vec<u8>>, dense::is_at(place));
+        for &(name, score) in members {
+            let packed = value
+                .as_ref()
+                .map_or(old, |value| PackedZset::new(value, self.writer.guard));
+            let (span, current) = packed.locate(name).unzip();
+            done.score = match rule.judge(current, score) {
+                Verdict::PassedOver => None,
+                Verdict::NotANumber => {
+                    return Ok(Some(Added {
+                        not_a_number: true,
+                        ..Added::default()
+                    }));
+                }
+                Verdict::Score(score) => Some(score),
+            };
+            let Some(score) = done.score.filter(|score| current != Some(*score)) else {
+                continue;
+            };
+            let (is_new, len) = (span.is_none(), packed.len() + usize::from(span.is_none()));
+            let keeps_form = match is_dense {
+                true => dense::can_keep(score) && self.wants_dense(place),
+                false => !is_new || fits(self.keyspace.settings(), len, name.len()),
+            };
+            value = keeps_form.then(|| packed.with(span, (name, score)));
+            if value
+                .as_ref()
+                .is_none_or(|value| is_dense && !dense::can_hold(len, value.len()))
+            {
+                return Ok(None);
             }
+            *if is_new {
+                &mut done.added
+            } else {
+                &mut done.updated
+            } += 1;
+        }
+        if let Some(value) = value {
+            self.put_packed(place, &value)?;
         }
         Ok(Some(done))
     }

@@ -19,12 +19,16 @@ use super::dense;
 use super::sorted::Sorted;
 use crate::store::blocks::{Blob, Reader};
 use crate::store::change::{Change, Contents, FoundEntry, Place};
+use crate::store::encoding::compressed::Content;
 use crate::store::encoding::packed_zset::{self, PackedZset, Scored};
 use crate::store::encoding::score::order_key;
 use crate::store::encoding::{PACKED_BYTES_MAX, PackedIf};
 use crate::store::entry::{Encoding, Ttl, TypeCode};
 use crate::store::error::StoreError;
 use crate::store::keyspace::Settings;
+
+/// Up to this many members are added to a packed or dense set, or removed from it, one by one. For more, it is packed anew.
+pub(super) const SPLICED_MAX: usize = 4;
 
 /// What a removal did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -168,7 +172,7 @@ impl Change<'_, '_> {
         }
     }
 
-    /// Gives a packed sorted set at a place the form of a large one.
+    /// Gives a packed sorted set at a place the form of a large one. A compressed one becomes dense.
     pub(in crate::store) fn unpack_zset(
         &mut self,
         place: &Place<'_>,
@@ -178,7 +182,12 @@ impl Change<'_, '_> {
         match ZsetForm::read(&reader, &here.blob)? {
             ZsetForm::Packed(packed) => {
                 let members: Vec<Scored<'_>> = packed.iter().collect();
-                self.put_members(place, &members, false, Ttl::Keep)
+                let is_cold = here.blob.is_compressed_collection()
+                    && self.keyspace.compression.takes(Content::Packed);
+                match is_cold.then(|| dense::pack(&members)).flatten() {
+                    Some(packed) => self.put_dense(place, &packed, Ttl::Keep),
+                    None => self.put_members(place, &members, false, Ttl::Keep),
+                }
             }
             ZsetForm::Dense(_) | ZsetForm::Sorted(_) => Ok(()),
         }
@@ -194,12 +203,20 @@ impl Change<'_, '_> {
         let reader = self.writer.reader();
         match ZsetForm::read(&reader, &here.blob)? {
             ZsetForm::Packed(packed) | ZsetForm::Dense(packed)
-                if members.len() == 1 && packed.len() > 1 =>
+                if members.len() <= SPLICED_MAX && members.len() < packed.len() =>
             {
-                let mut done = RemovedMembers::default();
-                if let Some((span, _)) = packed.locate(members[0]) {
-                    self.put_packed(place, &packed.without(span))?;
-                    done.count = 1;
+                let (mut done, mut value) = (RemovedMembers::default(), None::<Vec<u8>>);
+                for name in members {
+                    let packed = value
+                        .as_ref()
+                        .map_or(packed, |value| PackedZset::new(value, reader.guard));
+                    if let Some((span, _)) = packed.locate(name) {
+                        value = Some(packed.without(span));
+                        done.count += 1;
+                    }
+                }
+                if let Some(value) = value {
+                    self.put_packed(place, &value)?;
                 }
                 Ok(done)
             }

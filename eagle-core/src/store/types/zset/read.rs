@@ -6,15 +6,16 @@ use std::ops::Range;
 use super::add::{AddRule, Added};
 use super::edit::{RemovedMembers, ZsetForm};
 use super::ordered::Ordered;
-use super::range::{LexRange, ScoreRange};
+use super::range::{LexBound, LexRange, ScoreRange};
 use super::sorted::Member;
 use crate::store::blocks::Reader;
 use crate::store::dash::hash::{Hash, POSITION_BITS};
 use crate::store::dash::walk;
 use crate::store::encoding::PackedIf;
-use crate::store::encoding::packed_zset::Scored;
+use crate::store::encoding::number::spelled;
+use crate::store::encoding::packed_zset::{PackedZsetIter, Scored};
 use crate::store::encoding::score::order_key;
-use crate::store::entry::{Encoding, Ttl};
+use crate::store::entry::{Encoding, Text, Ttl};
 use crate::store::error::StoreError;
 use crate::store::view::View;
 use crate::store::view::key_ref::KeyRef;
@@ -250,10 +251,11 @@ impl<'a> ZsetRef<'_, 'a> {
             return 0..0;
         }
         let (start, end) = match form {
-            ZsetForm::Packed(packed) | ZsetForm::Dense(packed) => {
-                let names: Vec<&[u8]> = packed.iter().map(|(name, _)| name).collect();
-                packed_lex(&names, range, from_end)
-            }
+            ZsetForm::Packed(packed) | ZsetForm::Dense(packed) => packed_lex(
+                &Vec::from_iter(packed.texts().map(|(name, _)| name)),
+                range,
+                from_end,
+            ),
             ZsetForm::Sorted(sorted) => {
                 let rank = |before: &dyn Fn(&[u8]) -> bool| {
                     let cursor = sorted.tree().seek(&reader, |entry| {
@@ -278,12 +280,11 @@ impl<'a> ZsetRef<'_, 'a> {
         let left = end.saturating_sub(start);
         match form {
             ZsetForm::Packed(packed) | ZsetForm::Dense(packed) => {
-                let members = packed.iter().skip(start as usize).take(left as usize);
-                let mut members: Vec<Scored<'a>> = members.collect();
-                if reverse {
-                    members.reverse();
-                }
-                ZsetIter(Inner::Packed(members.into_iter()))
+                let members = packed.iter().skip(start as usize);
+                ZsetIter(match reverse {
+                    true => Inner::Reversed(members.take(left as usize).collect()),
+                    false => Inner::Packed(members, left as usize),
+                })
             }
             ZsetForm::Sorted(sorted) => {
                 // Callers reserve memory for the members, and a failure to get it would end the process.
@@ -316,12 +317,14 @@ impl<'a> ZsetRef<'_, 'a> {
                 return 0;
             }
             ZsetForm::Dense(packed) => {
+                let hash =
+                    |name: Text<'_>| reader.hasher.hash(name.as_bytes(&mut itoa::Buffer::new()));
                 let all = packed
-                    .iter()
-                    .map(|member| (reader.hasher.hash(member.0), member))
+                    .texts()
+                    .map(|member| (hash(member.0), member))
                     .collect();
                 return walk::scan_flat(all, POSITION_BITS, (position, count), |(name, score)| {
-                    visit(name, score)
+                    visit(spelled(reader.guard, name), score)
                 });
             }
             ZsetForm::Sorted(sorted) => sorted,
@@ -357,30 +360,37 @@ impl<'a> ZsetRef<'_, 'a> {
 }
 
 /// [`ZsetRef::ranks_by_lex`] of a packed set's members.
-fn packed_lex(names: &[&[u8]], range: &LexRange<'_>, from_end: bool) -> (u64, u64) {
+fn packed_lex(names: &[Text<'_>], range: &LexRange<'_>, from_end: bool) -> (u64, u64) {
+    // An open end needs no digits.
+    let is_above = |name: &Text<'_>| {
+        range.min != LexBound::Lowest && range.is_above(name.as_bytes(&mut itoa::Buffer::new()))
+    };
+    let reaches = |name: &Text<'_>| {
+        range.max == LexBound::Highest || range.reaches(name.as_bytes(&mut itoa::Buffer::new()))
+    };
     let (Some(first), Some(last)) = (names.first(), names.last()) else {
         return (0, 0);
     };
-    if range.is_above(last) || !range.reaches(first) {
+    if is_above(last) || !reaches(first) {
         return (0, 0);
     }
-    let within = |name: &&&[u8]| !range.is_above(name) && range.reaches(name);
     if from_end {
-        let end = names.iter().rposition(|name| range.reaches(name));
-        let end = end.map_or(0, |last| last + 1);
-        let count = names[..end].iter().rev();
-        let count = count.take_while(|name| !range.is_above(name)).count();
+        let end = names.iter().rposition(reaches).map_or(0, |last| last + 1);
+        let count = names[..end]
+            .iter()
+            .rev()
+            .take_while(|name| !is_above(name))
+            .count();
         ((end - count) as u64, end as u64)
     } else {
-        let start = names.iter().position(|name| !range.is_above(name));
-        let start = start.unwrap_or(names.len());
-        let count = match names.get(start).filter(|name| within(name)) {
-            Some(_) => names[start..]
-                .iter()
-                .take_while(|name| range.reaches(name))
-                .count(),
-            None => 0,
-        };
+        let start = names
+            .iter()
+            .position(|name| !is_above(name))
+            .unwrap_or(names.len());
+        let count = names[start..]
+            .iter()
+            .take_while(|name| reaches(name))
+            .count();
         (start as u64, (start + count) as u64)
     }
 }
@@ -393,7 +403,10 @@ pub struct ZsetIter<'a>(Inner<'a>);
     reason = "it lives on the stack, and a box would cost an allocation"
 )]
 enum Inner<'a> {
-    Packed(std::vec::IntoIter<Scored<'a>>),
+    /// With the number of members that are left.
+    Packed(std::iter::Skip<PackedZsetIter<'a>>, usize),
+    /// The next member is the last.
+    Reversed(Vec<Scored<'a>>),
     Sorted(Ordered<'a>),
 }
 
@@ -403,14 +416,19 @@ impl<'a> Iterator for ZsetIter<'a> {
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
-            Inner::Packed(members) => members.next(),
+            Inner::Packed(members, left) => {
+                *left = left.checked_sub(1)?;
+                members.next()
+            }
+            Inner::Reversed(members) => members.pop(),
             Inner::Sorted(members) => members.next(),
         }
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
         let left = match &self.0 {
-            Inner::Packed(members) => members.len(),
+            Inner::Packed(_, left) => *left,
+            Inner::Reversed(members) => members.len(),
             Inner::Sorted(members) => members.left() as usize,
         };
         (left, Some(left))

@@ -74,10 +74,7 @@ fn bitop(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         }
     } else {
         let make = &mut |strings: &[StringRead<'_, '_>], range: Range<u64>, out: &mut Vec<u8>| {
-            let parts = strings.iter().map(|string| string.part(range.clone()));
-            let parts: SmallVec<_, 16> = parts.collect();
-            let slices: SmallVec<&[u8], 16> = parts.iter().map(|part| &part[..]).collect();
-            append_combined(out, operation, &slices);
+            combine(out, operation, strings, &range);
         };
         cx.view
             .make_string_of(db, target, &sources, len, Ttl::Clear, make)?;
@@ -87,6 +84,53 @@ fn bitop(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         replicate_result(cx, db, target, len)?;
     }
     cx.reply_integer(len as i64)
+}
+
+/// Appends the result for a range of the strings. Any number of them may be compressed, so only a few are read at a time.
+fn combine(
+    out: &mut Vec<u8>,
+    operation: Operation,
+    strings: &[StringRead<'_, '_>],
+    range: &Range<u64>,
+) {
+    const GROUP_MAX: usize = 8;
+    let combined = |operation, slices: &[&[u8]]| {
+        let mut bytes = Vec::new();
+        append_combined(&mut bytes, operation, slices);
+        bytes
+    };
+    // One or two strings that have the same effect as all earlier groups.
+    let mut earlier: Vec<Vec<u8>> = Vec::new();
+    let mut groups = strings.chunks(GROUP_MAX).peekable();
+    while let Some(group) = groups.next() {
+        let parts: SmallVec<_, GROUP_MAX> = group
+            .iter()
+            .map(|string| string.part(range.clone()))
+            .collect();
+        let slices = Vec::from_iter(
+            earlier
+                .iter()
+                .map(Vec::as_slice)
+                .chain(parts.iter().map(|part| &part[..])),
+        );
+        earlier = match operation {
+            _ if groups.peek().is_none() => return append_combined(out, operation, &slices),
+            Operation::OnlyFirst | Operation::OnlyOthers | Operation::FirstAndAny => {
+                vec![slices[0].to_vec(), combined(Operation::Or, &slices[1..])]
+            }
+            Operation::One => {
+                let any = combined(Operation::Or, &slices);
+                let several = combined(
+                    Operation::OnlyFirst,
+                    &[&any, &combined(Operation::One, &slices)],
+                );
+                vec![any, several]
+            }
+            Operation::And | Operation::Or | Operation::Xor | Operation::Not => {
+                vec![combined(operation, &slices)]
+            }
+        };
+    }
 }
 
 /// Replicates the result instead of the command. Valkey and Redis before 8.2 would drop an operation that they lack.

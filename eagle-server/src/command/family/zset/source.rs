@@ -5,7 +5,8 @@ use eagle_core::store::set_algebra::Operand;
 use eagle_core::store::{MemberHash, ReadScope, ValueType, View, ZsetRef};
 use std::borrow::Cow;
 
-/// A command may name any number of compressed sets. So a source keeps none decompressed between its calls.
+/// A command may name any number of compressed sets. So only the first ones stay decompressed, and each call on another one
+/// decompresses it again.
 #[derive(Clone, Copy)]
 pub(super) enum Source<'v, 'a> {
     Absent,
@@ -27,15 +28,14 @@ impl<'v, 'a> Source<'v, 'a> {
     ) -> Result<Source<'v, 'a>, CommandError> {
         Ok(match view.find(db, key).map(|entry| entry.value_type()) {
             None => Source::Absent,
-            Some(ValueType::ZSET) => match (ReadScope::begin(), view.zset(db, key)?) {
-                (scope, Some(zset)) if scope.has_lent() => Source::CompressedZset {
-                    view,
-                    db,
-                    key,
-                    len: zset.len(),
-                },
-                (_, zset) => zset.map_or(Source::Absent, Source::Zset),
-            },
+            Some(ValueType::ZSET) => {
+                let scope = ReadScope::begin();
+                match view.zset(db, key)?.map(|zset| (zset, zset.len())) {
+                    None => Source::Absent,
+                    Some((zset, _)) if scope.try_pass_on() => Source::Zset(zset),
+                    Some((_, len)) => Source::CompressedZset { view, db, key, len },
+                }
+            }
             Some(ValueType::SET) => {
                 Operand::find(view, db, key)?.map_or(Source::Absent, Source::Set)
             }
