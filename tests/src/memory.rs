@@ -16,8 +16,28 @@ pub fn peak(server: &Server, work: impl FnOnce()) -> usize {
     // Resets the peak to the present value.
     fs::write(format!("{process}/clear_refs"), "5").expect("it is ours");
     work();
-    let status = fs::read_to_string(format!("{process}/status")).expect("it runs");
-    let line = status.lines().find(|line| line.starts_with("VmHWM:"));
+    status_bytes(server, "VmHWM:")
+}
+
+/// The resident bytes of the server that belong to no file and to no shared memory.
+pub fn heap(server: &Server) -> usize {
+    status_bytes(server, "RssAnon:")
+}
+
+/// Like [`growth`], without the pages of files and shared memory: the program and the pool.
+pub fn heap_growth(server: &Server, work: impl FnOnce()) -> usize {
+    let before = heap(server);
+    let peak = peak(server, work);
+    peak.saturating_sub(
+        before + status_bytes(server, "RssFile:") + status_bytes(server, "RssShmem:"),
+    )
+}
+
+/// A size in the status of the server's process; 0 if the server has ended.
+fn status_bytes(server: &Server, name: &str) -> usize {
+    let status =
+        fs::read_to_string(format!("/proc/{}/status", server.pid().as_raw_pid())).expect("it runs");
+    let line = status.lines().find(|line| line.starts_with(name));
     let kib = line.and_then(|line| line.split_whitespace().nth(1));
     kib.map_or(0, |kib| 1024 * kib.parse::<usize>().expect("a number"))
 }

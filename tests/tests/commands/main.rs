@@ -9,6 +9,8 @@ mod changed_rights;
 mod clients;
 mod collation;
 mod commands_data;
+mod compressed_memory;
+mod compressed_replies;
 mod config;
 mod crowds;
 mod damaged_payloads;
