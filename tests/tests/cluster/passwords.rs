@@ -12,6 +12,11 @@ pub const PRESETS: [Preset; 2] = [Preset::Durable, Preset::Cache];
 fn settle(preset: Preset, password: &str) -> Server {
     let launch = preset.launch().option("repl-diskless-sync-delay", "0");
     let launch = launch.config_file(&format!("requirepass {password}\n"));
+    let launch = match preset {
+        // One shard can fail over only if its replicas vote, as they do with a preset.
+        Preset::None => launch.option("cluster-replicas-vote", "yes"),
+        _ => launch,
+    };
     launch.cluster_node(2000).settle()
 }
 
@@ -367,4 +372,63 @@ fn health_names_a_line_that_acl_load_does_not_apply() {
             .text()
             .contains("users.acl:1")
     });
+}
+
+#[test]
+fn without_a_preset_health_names_a_revoked_password_until_it_opens_the_bus_no_longer() {
+    let mut nodes = shard(Preset::None);
+    let is_primary = |node: &&Server| call(node, "old", "ROLE").items()[0].text() == "master";
+    call(nodes.iter().find(is_primary).unwrap(), "old", "SET a 1").assert_ok();
+    wait_until("the bus to close", LONG, || {
+        let is_closed = |node: &Server| node.log().contains("The cluster bus now admits only");
+        nodes.iter().all(is_closed)
+    });
+    let everywhere = |nodes: &[Server], password, line| {
+        for node in nodes {
+            call(node, password, line).assert_ok();
+        }
+    };
+    let wait_named = |node: &Server| {
+        wait_until("health to name the command", LONG, || {
+            let health = call(node, "new", "INFO health").text();
+            health.contains("nodes_differ") && health.contains("CONFIG SET requirepass")
+        });
+    };
+    everywhere(&nodes, "old", "ACL SETUSER default >new");
+    everywhere(&nodes, "new", "CONFIG SET masterauth new");
+    everywhere(&nodes, "new", "ACL SETUSER default <old");
+    nodes.iter().for_each(wait_named);
+    everywhere(&nodes, "new", "CONFIG REWRITE");
+    let is_replica = |node: &Server| call(node, "new", "ROLE").items()[0].text() == "slave";
+    let replica = nodes.iter().position(is_replica).unwrap();
+    restart(&mut nodes[replica]);
+    wait_named(&nodes[replica]);
+
+    everywhere(&nodes, "new", "CONFIG SET requirepass new");
+    wait_well(&nodes, "new");
+    wait_until("the change to end", LONG, || {
+        let has_ended = |node: &Server| node.log().contains("change of the bus secret has ended");
+        nodes.iter().all(has_ended)
+    });
+    let mut stranger = settle(Preset::None, "old");
+    stranger.start();
+    let meet = format!("CLUSTER MEET 127.0.0.1 {}", nodes[0].port());
+    call(&stranger, "old", &meet).assert_ok();
+    wait_until("the bus to refuse the old password", LONG, || {
+        let health = call(&nodes[0], "new", "INFO health").text();
+        health.contains("node_refused")
+    });
+}
+
+#[test]
+fn health_names_a_revoked_masterauth_from_which_the_bus_secret_is_derived() {
+    let launch = Preset::None.launch().cluster_node(60_000);
+    let lines = "user default on >old >new ~* &* +@all\nmasterauth old\n";
+    let node = launch.config_file(lines).start();
+    let health = || call(&node, "new", "INFO health").text();
+    let is_named = || health().contains("CONFIG SET masterauth");
+    call(&node, "new", "ACL SETUSER default <old").assert_ok();
+    wait_until("health to name the command", LONG, is_named);
+    call(&node, "new", "CONFIG SET masterauth new").assert_ok();
+    wait_until("the finding to end", LONG, || !is_named());
 }

@@ -152,13 +152,6 @@ pub(super) fn settle(node: &Node, cluster: &Cluster, state: &mut State) -> Vec<S
             "{first}. Create the role by ACL SETROLE, or take it from its holders."
         ));
     }
-    if secret::is_of_former_password(node) {
-        sentences.push(
-            "This node's `requirepass` is no password of the user default any more, but the bus secret is derived from it. Set the \
-             present password on each node, by CONFIG SET and in its file."
-                .to_owned(),
-        );
-    }
     sentences
 }
 

@@ -155,18 +155,35 @@ pub(super) fn keyring(node: &Node) -> Keyring {
     node.peers.bus_secrets.lock().keyring.clone()
 }
 
-/// Returns true if the bus secret is derived from a password that the user `default` no longer has. That old password still gives access to
-/// the cluster bus.
-pub(super) fn is_of_former_password(node: &Node) -> bool {
-    let password = node.config.load().security.requirepass.clone();
-    let user = node
-        .clients
-        .acl
-        .authenticate(&DEFAULT_USER.1, password.as_bytes());
-    user.is_none()
-        && !password.is_empty()
-        && node.clients.acl.default_user().user().is_enabled()
-        && follows_password(node)
+/// A sentence for the health report, if the bus secret is derived from a password that its user no longer has.
+///
+/// The node does not choose another secret by itself. It would return to the old one at a restart with its present file, and the other
+/// nodes would then refuse it.
+pub(super) fn revoked_source(node: &Node) -> Option<String> {
+    let config = node.config.snapshot();
+    let (own, login) = (&config.security.requirepass, &config.replication);
+    let (directive, password, name) = match login.masteruser.as_bytes() {
+        _ if !own.is_empty() => ("requirepass", own, &DEFAULT_USER.1[..]),
+        [] => ("masterauth", &login.masterauth, &DEFAULT_USER.1[..]),
+        name => ("masterauth", &login.masterauth, name),
+    };
+    if password.is_empty() {
+        return None;
+    }
+    let acl = &node.clients.acl;
+    let is_revoked = acl.find(name)?.user().is_enabled()
+        && acl.authenticate(name, password.as_bytes()).is_none();
+    // The name in `masteruser` is secret.
+    let whose = match name == DEFAULT_USER.1 {
+        true => "the user default",
+        false => "the `masteruser`",
+    };
+    (is_revoked && follows_password(node)).then(|| {
+        format!(
+            "This node's `{directive}` is no password of {whose} any more, but it still opens the cluster bus. Send each node \
+             `CONFIG SET {directive}` with the present password, and change its file too."
+        )
+    })
 }
 
 /// A sentence for the health report, if clients need a password but the node has none from which to derive a bus secret.
