@@ -96,6 +96,24 @@ fn a_wrong_line_is_named_without_its_secret() {
 }
 
 #[test]
+fn a_wrong_line_is_named_without_the_new_name_of_a_command() {
+    for line in [
+        "rename-command CONFG $",
+        "rename-command CONFIG $ x",
+        "rename-command $ CONFIG",
+        "rename-command CONFIG \"$",
+        "rename-command $",
+        "hz 10 rename-command CONFIG $",
+    ] {
+        let said = refusal(&format!("hz 10\n{line}\n"), &["./a"]);
+        assert!(said.contains("at line 2"), "{said}");
+        assert!(said.contains("rename-command (redacted)"), "{said}");
+    }
+    let said = refusal("", &["--rename-command", "CONFG", "$"]);
+    assert!(said.contains("No such command in rename-command"), "{said}");
+}
+
+#[test]
 fn a_wrong_option_is_named_without_its_secret() {
     for options in [
         &["--requirepass", "two", "$"][..],

@@ -91,7 +91,7 @@ fn bad_configuration_is_refused_with_file_and_line() {
         (
             "rename-command nosuch x\n",
             1,
-            "'rename-command nosuch x'",
+            "'rename-command (redacted)'",
             "No such command in rename-command",
         ),
         (

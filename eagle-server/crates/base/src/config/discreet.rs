@@ -31,7 +31,7 @@ fn harmless_len(line: &[u8], is_option: bool) -> usize {
     let (name, rest) = (line[start..end].to_ascii_lowercase(), &line[end..]);
     let is_open = match find(&name) {
         Some(directive) => !directive.flags.has(Flags::SENSITIVE),
-        None => matches!(&name[..], b"include" | b"rename-command"),
+        None => name == b"include",
     };
     if is_open {
         let comment = rest.iter().position(|byte| *byte == b'#');
@@ -71,16 +71,18 @@ fn name_len(text: &[u8]) -> usize {
         .count()
 }
 
-/// The names of the directives whose values are secret.
+/// The names of the directives whose values are secret. The new name of a command is a secret too, and a wrong line may have it in either
+/// place.
 fn secret_names() -> impl Iterator<Item = &'static str> {
     let sensitive = all().filter(|directive| directive.flags.has(Flags::SENSITIVE));
-    sensitive.flat_map(|it| {
+    let names = sensitive.flat_map(|it| {
         it.aliases
             .iter()
             .copied()
             .chain([it.name])
             .chain(elsewhere::later_names(it.name))
-    })
+    });
+    names.chain(["rename-command"])
 }
 
 /// Where a secret may begin in `text`: behind the first name of a directive that has one, if a value follows that name.

@@ -202,14 +202,14 @@ fn errors_quote_the_line() {
             "rename-command foo bar",
             &[],
             1,
-            "rename-command foo bar",
+            "rename-command (redacted)",
             "No such command in rename-command",
         ),
         (
             "rename-command get set",
             &[],
             1,
-            "rename-command get set",
+            "rename-command (redacted)",
             "Target command name already exists",
         ),
         (
