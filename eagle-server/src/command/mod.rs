@@ -45,7 +45,7 @@ pub use service::replication::{follow, primary as replication};
 pub use service::{append_log, ending, evict, headroom, health, key_sizes, pool_file};
 pub(crate) use service::{
     default_password, foreign_keys, foreign_nodes, leftovers, lossless_settings, own_files,
-    replacement, search, sentinel, sharing, standby, step_down, unclean_pool,
+    replacement, search, sentinel, sharing, standby, step_down, unclean_pool, unused_pools,
 };
 pub use service::{moves, saving};
 pub use source::{SOURCES, replay};

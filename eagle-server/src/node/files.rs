@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::SystemTime;
 
 pub struct Files {
     /// Snapshot files.
@@ -29,6 +30,7 @@ pub struct Files {
     snapshot: Mutex<Option<(u64, u64)>>,
     kept_copies: Mutex<BTreeSet<PathBuf>>,
     leftovers: Mutex<Vec<(PathBuf, u64)>>,
+    unused_pools: Mutex<Vec<(PathBuf, SystemTime)>>,
     superseded_pools: Mutex<Vec<SupersededPool>>,
     kept_version: OnceLock<u16>,
 }
@@ -52,6 +54,7 @@ impl Files {
             snapshot: Default::default(),
             kept_copies: Default::default(),
             leftovers: Default::default(),
+            unused_pools: Default::default(),
             superseded_pools: Default::default(),
             kept_version: Default::default(),
         }
@@ -90,6 +93,15 @@ impl Files {
 
     pub fn set_leftovers(&self, leftovers: Vec<(PathBuf, u64)>) {
         *self.leftovers.lock() = leftovers;
+    }
+
+    /// Returns the pools that no server used when this node started empty beside them, each with the time of its last change.
+    pub fn unused_pools(&self) -> Vec<(PathBuf, SystemTime)> {
+        self.unused_pools.lock().clone()
+    }
+
+    pub fn set_unused_pools(&self, pools: Vec<(PathBuf, SystemTime)>) {
+        *self.unused_pools.lock() = pools;
     }
 
     /// Locks and returns the pools that power cuts have left behind, and that the node may delete to free disk space.

@@ -33,7 +33,7 @@ use append_only::Files;
 pub use damaged::refusal;
 use eagle_base::config::{Config, Live};
 use eagle_base::process::boot_id;
-use eagle_base::whole_file::access::Chosen;
+use eagle_base::whole_file::access::{Chosen, no_more_open_than};
 use eagle_base::whole_file::superseded::SupersededPool;
 use eagle_core::pmem::{
     MediumKind, Mover, Summary, addressable, closing_note, is_unstored, moved_by, set_aside,
@@ -54,9 +54,9 @@ pub use place::{free_bytes, settle_place};
 use room::Previous;
 pub(crate) use room::name_leftovers;
 pub use shm::move_home;
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -113,6 +113,7 @@ pub fn open(config: &Live, repair: Option<Origin>) -> Result<Opened, String> {
     let kept_version = version::to_keep(settings, config.dialect().rdb_version);
     let previous = (home.as_deref()).and_then(|home| Previous::look(settings, home));
     let chosen = home.as_deref().and_then(Chosen::of);
+    let first_pool = home.as_deref().filter(|home| !home.exists());
     let attempt = || {
         let summary = previous.as_ref().map(|it| &it.summary);
         let opened = open_at(settings, home.clone(), summary, repair.clone(), is_copied);
@@ -120,6 +121,9 @@ pub fn open(config: &Live, repair: Option<Origin>) -> Result<Opened, String> {
         // The pool may be a new one in the place of the old.
         if let Some((chosen, Ok(pool))) = chosen.zip(home.as_ref().map(File::open)) {
             chosen.apply(&pool);
+        }
+        if let Some(pool) = first_pool {
+            close_like_snapshot(settings, pool);
         }
         Ok(Opened {
             kept_version,
@@ -139,6 +143,15 @@ pub fn open(config: &Live, repair: Option<Origin>) -> Result<Opened, String> {
         superseded,
         ..opened
     })
+}
+
+/// Makes a new pool, which has no data yet, no more open than the snapshot.
+fn close_like_snapshot(settings: &Config, pool: &Path) {
+    if let Ok(found) = pool.metadata() {
+        let mode = no_more_open_than(&[saving::file(settings)], pool, found.mode() & 0o777);
+        // Not every file system has permissions.
+        let _ = std::fs::set_permissions(pool, Permissions::from_mode(mode));
+    }
 }
 
 fn open_at(

@@ -275,6 +275,7 @@ fn run_node(
         }
         opened => opened?,
     };
+    let starts_empty = opened.report.created && opened.source.is_none() && !is_repair;
     let keyspace = Arc::new(opened.keyspace);
 
     let mut running = None;
@@ -310,6 +311,9 @@ fn run_node(
     }
     if let Some(shm) = opened.shm {
         node.storage.shm_pool.get_or_init(|| shm);
+    }
+    if starts_empty {
+        command::unused_pools::find(&node);
     }
     if let Some(pool) = opened.beside_ahead {
         node.repair().beside_ahead.get_or_init(|| pool);

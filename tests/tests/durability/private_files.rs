@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use eagledb_tests::filling::{call, for_each};
 use eagledb_tests::preset::Preset;
+use eagledb_tests::replicas::follow;
 use eagledb_tests::server::{Launch, Server};
-use eagledb_tests::{damage, wait_until};
+use eagledb_tests::{admin, damage, wait_until};
 
 /// The files without data.
 const PUBLIC: [&str; 3] = ["server.log", "server.pid", "server.socket"];
@@ -109,6 +110,55 @@ fn a_chosen_mode_stays_when_a_file_is_replaced() {
             assert_eq!(mode(&path), chosen, "{}", path.display());
         }
     }
+}
+
+#[test]
+fn a_kept_copy_is_no_more_open_than_the_snapshot() {
+    let launch = || {
+        Preset::None
+            .launch()
+            .option("repl-diskless-sync-delay", "0")
+    };
+    let (primary, replica) = (launch().start(), with_usual_umask(launch()).start());
+    call(&mut primary.client(), "SET a 1").assert_ok();
+    follow(&replica, &primary);
+    let client = &mut replica.client();
+    call(client, "SAVE").assert_ok();
+    fs::set_permissions(
+        replica.dir().join("dump.rdb"),
+        Permissions::from_mode(0o600),
+    )
+    .unwrap();
+    call(client, "REPLICAOF NO ONE").assert_ok();
+    call(client, "SET b 2").assert_ok();
+    follow(&replica, &primary);
+    let mut kept = own_paths(replica.dir());
+    kept.retain(|path| path.to_string_lossy().contains("dump.rdb.kept-"));
+    assert_eq!(Vec::from_iter(kept.iter().map(|path| mode(path))), [0o600]);
+}
+
+#[test]
+fn the_first_file_of_a_kind_is_no_more_open_than_the_pool_or_the_snapshot() {
+    let launch = Preset::None.launch().option("appendonly", "no");
+    let mut server = with_usual_umask(launch).start();
+    let pool = server.pool_path().unwrap();
+    fs::set_permissions(&pool, Permissions::from_mode(0o600)).unwrap();
+    call(&mut server.client(), "SET a 1").assert_ok();
+    call(&mut server.client(), "CONFIG SET appendonly yes").assert_ok();
+    replace_files(&server);
+    assert!(server.stop().success());
+    let mut files = own_paths(&server.dir().join("appendonlydir"));
+    let salvaged = server.dir().join("salvaged.rdb");
+    let paths = [&pool, &salvaged].map(|path| path.to_str().unwrap());
+    admin::run(&["pool", "salvage", paths[0], paths[1]]).success();
+    files.extend([server.dir().join("dump.rdb"), salvaged]);
+    assert!(files.len() >= 5, "{files:?}");
+    for path in files {
+        assert_eq!(mode(&path), 0o600, "{}", path.display());
+    }
+    fs::remove_file(&pool).unwrap();
+    server.start();
+    assert_eq!(mode(&pool), 0o600);
 }
 
 #[test]

@@ -117,3 +117,28 @@ fn another_name_for_snapshots_loses_no_data() {
     assert_eq!(name.items()[1].text(), "other.rdb");
     assert_eq!((keys(&server), server.pool_path()), (3, pool));
 }
+
+#[test]
+fn a_server_that_starts_empty_names_a_pool_that_no_server_uses() {
+    let folder = tempfile::tempdir().unwrap();
+    let launch = |name: &str| launch(Kind::EagleDb, folder.path(), name);
+    let health = |server: &Server| server.client().call(&["INFO", "health"]).text();
+    let is_quiet = |server: &Server| !health(server).contains("pool_unused");
+    let mut first = launch("1").start();
+    set(&first, "key");
+    let mut second = launch("2").start();
+    assert!(is_quiet(&second), "the first server runs");
+    assert!(first.stop().success() && second.stop().success());
+    second.start();
+    assert!(is_quiet(&second), "its pool is not new");
+
+    let renamed = launch("3").start();
+    assert!(!is_quiet(&renamed));
+    for said in [health(&renamed), renamed.log()] {
+        let is_named = said.contains("eagle-dump-1.rdb.pool (of `dbfilename dump-1.rdb`)");
+        assert!(is_named && !said.contains("dump-2"), "{said}");
+    }
+    first.start();
+    assert_eq!(keys(&first), 1);
+    wait_until("the finding to end", LONG, || is_quiet(&renamed));
+}

@@ -196,6 +196,7 @@ fn salvage(file: &Path, snapshot: &Path) -> ExitCode {
     // Leave out the keys in which a standby stores its position in the archive. If they were salvaged, the standby would continue from that
     // position as if it had lost no keys.
     let is_position = |key: &[u8]| key.starts_with(POSITION_PREFIX.as_bytes());
+    eagle_base::whole_file::access::set_main_files(vec![file.to_owned()]);
     match eagle_persist::salvage::write(&pool, snapshot, Format::whole(RDB_VERSION), is_position) {
         Ok(salvaged) => {
             let mut text = report(&pool, &salvaged, snapshot);

@@ -59,6 +59,9 @@ pub fn advice(reason: Reason, level: Level) -> &'static str {
         Reason::FilesUnloaded => {
             "Decide which data you need: those of the append-only files, or the present ones."
         }
+        Reason::PoolUnused => {
+            "If you have changed `dbfilename` or `pool-path` by mistake, change it back, and restart the server."
+        }
         Reason::StrayKeys => {
             "Find out whether the owner of the slot has these keys. Then move them there, or delete them."
         }

@@ -76,6 +76,7 @@ reasons! {
     FilesShortened "files_shortened" "the append-only files were shortened",
     SnapshotUnused "snapshot_unused" "a snapshot was not loaded",
     FilesUnloaded "files_unloaded" "append-only files were not loaded",
+    PoolUnused "pool_unused" "the server has started empty beside an unused pool",
     StrayKeys "stray_keys" "this node has keys of other shards",
     MigrationStalled "migration_stalled" "a slot migration has stalled",
     ThreadsRefused "threads_refused" "no thread can be started",

@@ -19,7 +19,7 @@ pub(crate) fn pool_home(node: &Node) -> Option<PathBuf> {
     }
 }
 
-fn files_in(folder: &Path, is_match: impl Fn(&str) -> bool) -> Vec<PathBuf> {
+pub(super) fn files_in(folder: &Path, is_match: impl Fn(&str) -> bool) -> Vec<PathBuf> {
     let entries = folder.join(".").read_dir().into_iter().flatten().flatten();
     let names = entries.map(|entry| entry.file_name());
     let names = names.filter(|name| name.to_str().is_some_and(&is_match));

@@ -29,3 +29,4 @@ pub(crate) mod sharing;
 pub(crate) mod standby;
 pub mod step_down;
 pub(crate) mod unclean_pool;
+pub(crate) mod unused_pools;

@@ -1,13 +1,15 @@
 //! Who may read the server's files: its user, and its group if the umask allows that.
 //!
 //! The server [narrows its umask](close_to_others), so every file and folder that it creates is private. The few that other users need
-//! are [opened](open_to_others) one by one. A file that replaces another one [takes its mode, owner and group](Chosen).
+//! are [opened](open_to_others) one by one. A file that replaces another one [takes its mode, owner and group](Chosen). Any other
+//! new file is no more open than the [pool and the snapshot](set_main_files).
 
+use parking_lot::Mutex;
 use rustix::fs::Mode;
-use rustix::process::geteuid;
+use rustix::process::{getegid, geteuid};
 use std::fs::{self, File, Metadata, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 /// The mode of a new file with data.
@@ -18,6 +20,23 @@ const DENIED: u32 = 0o027;
 
 /// The umask that the server was started with.
 static GIVEN_UMASK: OnceLock<u32> = OnceLock::new();
+
+/// The files whose modes limit those of new files. Like the umask, they apply to the whole process.
+static MAIN_FILES: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
+
+/// Names the pool and the snapshot, which need not exist. A new file that replaces none is no more open than they are when it is created.
+pub fn set_main_files(paths: Vec<PathBuf>) {
+    *MAIN_FILES.lock() = paths;
+}
+
+/// Returns `mode` for a new file at `path`, without the rights that one of the `models` denies to the group or to other users.
+pub fn no_more_open_than(models: &[PathBuf], path: &Path, mode: u32) -> u32 {
+    let folder = path.parent().and_then(|it| it.join(".").metadata().ok());
+    let inherited = folder.filter(|it| Mode::from_raw_mode(it.mode()).contains(Mode::SGID));
+    let group = inherited.map_or_else(|| getegid().as_raw(), |it| it.gid());
+    let models = models.iter().filter_map(|model| Chosen::of(model));
+    models.fold(mode, |mode, model| mode & model.mode_for(group))
+}
 
 /// Makes the files and folders private that this process creates from now on.
 pub fn close_to_others() {
@@ -64,9 +83,21 @@ impl Chosen {
         })
     }
 
-    /// The mode to create the successor with, so that nobody opens it who should not.
-    pub fn first_mode(chosen: Option<Chosen>, usual: u32) -> u32 {
-        chosen.map_or(usual, |_| 0o600)
+    /// The mode to create the file at `path` with, so that nobody opens it who should not.
+    pub fn first_mode(chosen: Option<Chosen>, path: &Path, usual: u32) -> u32 {
+        if chosen.is_some() {
+            return 0o600;
+        }
+        let models = MAIN_FILES.lock().clone();
+        no_more_open_than(&models, path, usual)
+    }
+
+    /// This mode for a file of `group`. Another group gets no right that other users lack.
+    fn mode_for(self, group: u32) -> u32 {
+        match group == self.group {
+            true => self.mode,
+            false => self.mode & (!0o070 | self.mode << 3),
+        }
     }
 
     /// Gives a file this mode, owner and group, as far as the file system and the user's rights allow.
@@ -75,11 +106,7 @@ impl Chosen {
             return;
         };
         let has_group = found.gid() == self.group || fchown(file, None, Some(self.group)).is_ok();
-        // Another group gets no right that other users lack.
-        let mode = match has_group {
-            true => self.mode,
-            false => self.mode & (!0o070 | self.mode << 3),
-        };
+        let mode = self.mode_for(if has_group { self.group } else { found.gid() });
         if mode != found.mode() & 0o777 {
             let _ = file.set_permissions(Permissions::from_mode(mode));
         }

@@ -72,7 +72,7 @@ impl Draft {
         faults::pass(Call::Create)?;
         let mut options = OpenOptions::new();
         options.read(true).write(true).create_new(true);
-        let file = disk::create(options.mode(Chosen::first_mode(chosen, mode)), &path)?;
+        let file = disk::create(options.mode(Chosen::first_mode(chosen, &path, mode)), &path)?;
         chosen.inspect(|chosen| chosen.apply(&file));
         Ok(Draft {
             file,

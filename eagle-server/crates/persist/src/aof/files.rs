@@ -505,7 +505,10 @@ fn create(place: &AofPlace, name: &OsStr, cut: &Cut) -> io::Result<(Arc<GrowingF
     });
     let (chosen, mut options) = (last.as_deref().and_then(Chosen::of), File::options());
     options.append(true).create_new(true);
-    let file = disk::create(options.mode(Chosen::first_mode(chosen, PRIVATE)), &path)?;
+    let file = disk::create(
+        options.mode(Chosen::first_mode(chosen, &path, PRIVATE)),
+        &path,
+    )?;
     chosen.inspect(|chosen| chosen.apply(&file));
     let mut head = Vec::new();
     if let Some(db) = label::selected(&cut.label) {

@@ -1,7 +1,7 @@
 //! Health checks for writes that still exist but that clients cannot read, because they are only in a set-aside file or on another node.
 
 use super::Case;
-use crate::command::service::{foreign_keys, leftovers};
+use crate::command::service::{foreign_keys, leftovers, unused_pools};
 use eagle_metrics::health::{Finding, Reason, listed};
 
 pub(super) fn kept_copies(case: &Case<'_>) -> Option<Finding> {
@@ -37,6 +37,11 @@ pub(super) fn unused_snapshot(case: &Case<'_>) -> Option<Finding> {
 pub(super) fn unloaded_files(case: &Case<'_>) -> Option<Finding> {
     let detail = leftovers::unloaded_files(case.node, case.config)?;
     Some(Finding::warning(Reason::FilesUnloaded, detail))
+}
+
+pub(super) fn unused_pools(case: &Case<'_>) -> Option<Finding> {
+    let detail = unused_pools::advice(case.node)?;
+    Some(Finding::warning(Reason::PoolUnused, detail))
 }
 
 pub(super) fn stray_keys(case: &Case<'_>) -> Option<Finding> {

@@ -2,10 +2,13 @@
 
 use super::{cpu, examine, is_nearly_gone};
 use crate::command::service::replication::{ancestry, kept_copy};
-use crate::command::service::{foreign_keys, leftovers, pool_file, unclean_pool};
+use crate::command::service::{
+    foreign_keys, leftovers, pool_file, saving, unclean_pool, unused_pools,
+};
 use crate::node::Node;
 use eagle_base::clock::steady_ms;
 use eagle_base::progress;
+use eagle_base::whole_file::access;
 use eagle_cluster::state::ClusterState;
 use eagle_metrics::health::{DiskSpace, Measured, Reason};
 use eagle_metrics::process;
@@ -93,6 +96,12 @@ pub(crate) fn measure_anew(node: &Node) {
     *node.stats.health.measured.lock() = Some(measured);
     kept_copy::forget_removed(node);
     leftovers::measure(node);
+    unused_pools::forget_used(node);
+    // CONFIG SET may have renamed the snapshot.
+    let snapshot = saving::file(&node.config.snapshot());
+    access::set_main_files(Vec::from_iter(
+        leftovers::pool_home(node).into_iter().chain([snapshot]),
+    ));
     if let Some(pool) = node.repair().beside_ahead.get() {
         let ahead = old_pool::find_released(pool, old_pool::Reason::Ahead);
         *node.repair().ahead.lock() = ahead;

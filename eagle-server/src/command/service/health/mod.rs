@@ -51,6 +51,7 @@ const CHECKS: &[fn(&Case<'_>) -> Option<Finding>] = &[
     left_out::shortened_files,
     left_out::unused_snapshot,
     left_out::unloaded_files,
+    left_out::unused_pools,
     left_out::stray_keys,
     left_out::stalled_migration,
     pool_file,
