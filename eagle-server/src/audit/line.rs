@@ -23,6 +23,7 @@ pub(crate) enum Kind {
     Settings,
     Topology,
     Flush,
+    Shutdown,
 }
 
 impl Kind {
@@ -35,6 +36,7 @@ impl Kind {
             Kind::Settings => "settings",
             Kind::Topology => "topology",
             Kind::Flush => "flush",
+            Kind::Shutdown => "shutdown",
         }
     }
 }
@@ -46,7 +48,7 @@ pub(crate) struct Entry<'a> {
     pub address: &'a str,
     /// The full name of a command, or what has happened without one.
     pub action: &'a str,
-    /// `ok`, `failed`, or the reason of a refusal.
+    /// `ok`, `failed`, the reason of a refusal, or a word for what has happened.
     pub outcome: &'a str,
     /// The name of what has changed.
     pub target: &'a [u8],

@@ -269,10 +269,14 @@ fn it_has_changes_that_come_from_another_node() {
     must_run(&mut client, "CLUSTER SHARED SET maxclients 777");
     wait_entry(&one, "settings,default,cluster|shared,ok,set maxclients");
     assert_eq!(
-        wait_entry(&other, "users,,shared,ok,shop")["address"],
+        wait_entry(&other, "users,,shared,created,shop")["address"],
         one.address()
     );
-    wait_entry(&other, "settings,,shared,ok,maxclients");
+    wait_entry(&other, "settings,,shared,changed,maxclients");
+    must_run(&mut client, "ACL SETUSER shop +get");
+    wait_entry(&other, "users,,shared,changed,shop");
+    must_run(&mut client, "ACL DELUSER shop");
+    wait_entry(&other, "users,,shared,deleted,shop");
     let stranger = Launch::eagledb().cluster_node(60_000).start();
     must_run(
         &mut stranger.client(),
@@ -287,4 +291,29 @@ fn it_has_changes_that_come_from_another_node() {
     });
     must_run(&mut client, "FLUSHALL");
     wait_entry(&other, "flush,,flushall,replicated");
+}
+
+#[test]
+fn it_has_each_shutdown_command() {
+    let mut server = audited().start();
+    let mut client = server.client();
+    // No snapshot can replace a folder.
+    fs::create_dir(server.dir().join("dump.rdb")).unwrap();
+    send(
+        &mut client,
+        "SHUTDOWN sesame; SHUTDOWN SAVE; SHUTDOWN ABORT",
+    );
+    client.send(&["SHUTDOWN", "NOSAVE", "now"]).unwrap();
+    client.flush().unwrap();
+    assert!(server.wait_exit().success());
+    let expected = [
+        "shutdown,default,shutdown,failed,",
+        "shutdown,default,shutdown,requested,SAVE",
+        "shutdown,default,shutdown,failed,SAVE",
+        "shutdown,default,shutdown,failed,",
+        "shutdown,default,shutdown,requested,NOSAVE now",
+    ];
+    let mut found = entries(&server);
+    found.retain(|entry| entry["event"] == "shutdown");
+    assert_eq!(Vec::from_iter(found.iter().map(summary)), expected);
 }

@@ -1,6 +1,7 @@
 //! Commands about the server as a whole: TIME, ROLE, LOLWUT, SHUTDOWN.
 
 use super::info::data::with_primary;
+use crate::audit;
 use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
@@ -215,7 +216,37 @@ impl ShutdownOptions {
     }
 }
 
+/// Writes the audit log's lines for one SHUTDOWN. The command does that itself, because it has no reply if it succeeds, and may fail after
+/// its client has gone.
+#[derive(Clone)]
+struct ShutdownAudit {
+    user: Vec<u8>,
+    address: String,
+}
+
+impl ShutdownAudit {
+    fn record(&self, outcome: &str, target: &[u8]) {
+        audit::record(&audit::Entry {
+            kind: audit::Kind::Shutdown,
+            user: &self.user,
+            address: &self.address,
+            action: "shutdown",
+            outcome,
+            target,
+        });
+    }
+}
+
 fn shutdown(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
+    let audit = ShutdownAudit {
+        user: cx.session.user.name().to_vec(),
+        address: cx.session.info.addr.to_string(),
+    };
+    try_shutdown(cx, args, audit.clone()).inspect_err(|_| audit.record("failed", b""))
+}
+
+fn try_shutdown(cx: &mut Context<'_>, args: Args<'_>, audit: ShutdownAudit) -> Outcome {
+    let words = args.argv()[1..].join(&b' ');
     let options = ShutdownOptions::parse(args)?;
     if options.request.failover && !cx.is_clustered() {
         return Err(CommandError::new(
@@ -224,7 +255,10 @@ fn shutdown(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     }
     if options.abort {
         return match call_off(cx.node) {
-            true => cx.reply_ok(),
+            true => {
+                audit.record("ok", &words);
+                cx.reply_ok()
+            }
             false => Err(CommandError::new("ERR No shutdown in progress.")),
         };
     }
@@ -233,6 +267,7 @@ fn shutdown(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
             "ERR Errors trying to SHUTDOWN. Check logs.",
         ));
     }
+    audit.record("requested", &words);
     cx.session.awaits_end = true;
     if ending::needs_nothing(cx.node, options.request) {
         tracing::warn!("User requested shutdown...");
@@ -243,7 +278,13 @@ fn shutdown(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     }
     let (node, scheduled) = (cx.thread.node.clone(), cx.node.process.shutdown.schedule());
     // The shutdown now continues without the client, which may be killed while it waits.
-    let ending = offload(move || ending::shut_down(&node, scheduled, options.request));
+    let ending = offload(move || {
+        let ends = ending::shut_down(&node, scheduled, options.request);
+        if !ends {
+            audit.record("failed", &words);
+        }
+        ends
+    });
     Ok(Flow::Later(Box::pin(async move {
         if matches!(ending.await, Ok(true)) {
             return std::future::pending().await;

@@ -184,8 +184,8 @@ fn apply_new(
             }
             _ => Ok(()),
         };
-        if before.is_some_and(|before| before != in_force(node, &key)) {
-            audit_change(node, &key, entry.version.origin);
+        if let Some(change) = before.and_then(|before| change_of(before, in_force(node, &key))) {
+            audit_change(node, &key, entry.version.origin, change);
         }
         let outcome = outcome.and_then(|()| match differences::own_value(node, state, &key) {
             Some(own) if !is_due || key == DEFAULT_USER || key.1 == "masterauth" => {
@@ -205,8 +205,17 @@ fn in_force(node: &Node, (kind, name): &Key) -> Option<Vec<u8>> {
     }
 }
 
-/// The audit log of the node `origin` has the user who made the change.
-fn audit_change(node: &Node, (kind, name): &Key, origin: NodeId) {
+/// The audit log's word for the change between two results of [`in_force`], if they differ.
+fn change_of(before: Option<Vec<u8>>, after: Option<Vec<u8>>) -> Option<&'static str> {
+    match (before, after) {
+        (None, Some(_)) => Some("created"),
+        (Some(_), None) => Some("deleted"),
+        (before, after) => (before != after).then_some("changed"),
+    }
+}
+
+/// If a command made the change, the audit log of the node `origin` has its user.
+fn audit_change(node: &Node, (kind, name): &Key, origin: NodeId, outcome: &str) {
     let address = node.cluster.as_ref().and_then(|cluster| {
         let topology = cluster.topology();
         let (_, found) = topology.nodes().find(|(_, it)| it.id == origin)?;
@@ -220,7 +229,7 @@ fn audit_change(node: &Node, (kind, name): &Key, origin: NodeId) {
         user: b"",
         address: &address.unwrap_or_else(|| origin.to_string()),
         action: "shared",
-        outcome: "ok",
+        outcome,
         target: name,
     });
 }
