@@ -229,6 +229,32 @@ fn a_replica_without_its_primary_sends_clients_away_only_if_it_cannot_serve_them
 }
 
 #[test]
+fn a_replica_names_the_refusal_of_its_primary() {
+    let mut primary = Launch::eagledb()
+        .option("repl-diskless-sync-delay", "0")
+        .config_file("requirepass right\nuser limited on >right +ping\n")
+        .start();
+    let replica = Launch::eagledb().start();
+    let mut client = replica.client();
+    let wait_said = |words: &str| {
+        wait_until(words, LONG, || {
+            let health = replica.client().call(&["INFO", "health"]).text();
+            health.contains(words)
+        });
+    };
+    let port = primary.port().to_string();
+    client.call(&["REPLICAOF", "127.0.0.1", &port]).assert_ok();
+    wait_said("it requires a login. Set `masterauth`");
+    set(&mut client, "masterauth", "wrong");
+    wait_said("it refuses this node's login. Correct `masterauth`");
+    set(&mut client, "masteruser", "limited");
+    set(&mut client, "masterauth", "right");
+    wait_said("it denies this node's user a command");
+    primary.kill9();
+    wait_said(&format!("There is no link to {}. ", primary.address()));
+}
+
+#[test]
 fn a_primary_misses_its_replica() {
     let watched = Watched::start(Launch::eagledb().option("repl-diskless-sync-delay", "600"));
     let mut client = watched.server.client();

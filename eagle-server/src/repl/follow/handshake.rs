@@ -45,6 +45,26 @@ pub(crate) fn is_password_derived(config: &Config) -> bool {
     config.replication.masterauth == config.security.requirepass
 }
 
+/// The start of the error for a failed AUTH.
+const LOGIN_FAILED: &str = "Unable to AUTH to MASTER";
+
+/// The cause for the health report, if a connection has ended with `error` because the primary does not admit this node. Health must not
+/// quote the primary's reply, which the error has.
+pub(crate) fn refusal_in(error: &io::Error) -> Option<&'static str> {
+    let text = error.to_string();
+    if text.starts_with(LOGIN_FAILED) {
+        Some("it refuses this node's login. Correct `masterauth` and `masteruser`")
+    } else if text.contains("NOAUTH ") {
+        Some("it requires a login. Set `masterauth`")
+    } else if text.contains("NOPERM ") {
+        Some(
+            "it denies this node's user a command of replication. Allow that user `+psync +replconf +ping`",
+        )
+    } else {
+        None
+    }
+}
+
 /// Introduces this node to the primary. Returns the primary's description of its data, if it sends one. `former_passwords` is `Some` if the
 /// password follows the node's own. The primary may then have one of those, or none.
 pub(crate) fn introduce(
@@ -89,9 +109,7 @@ pub(crate) fn introduce(
         }
     }
     if let Some(reply) = refusal {
-        return Err(io::Error::other(format!(
-            "Unable to AUTH to MASTER: {reply}"
-        )));
+        return Err(io::Error::other(format!("{LOGIN_FAILED}: {reply}")));
     }
     let port = own.port.to_string();
     let address: &[&[u8]] = &[b"REPLCONF", b"ip-address", own.address.as_bytes()];

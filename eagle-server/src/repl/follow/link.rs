@@ -88,6 +88,8 @@ pub struct Link {
     pub(crate) timeout: Mutex<std::time::Duration>,
     /// The unsupported command or data of the primary that keeps the link down, if any.
     obstacle: Mutex<Option<String>>,
+    /// Why the primary did not admit this node, if the last connection has ended for that reason.
+    pub(crate) refusal: Mutex<Option<&'static str>>,
     pub(super) arrivals: Arc<Arrivals>,
     /// Bytes of the stream received, applied or not.
     pub read_offset: AtomicU64,
@@ -120,6 +122,7 @@ impl Link {
             last_silence: Mutex::default(),
             timeout: Mutex::default(),
             obstacle: Mutex::default(),
+            refusal: Mutex::default(),
             arrivals,
             read_offset: AtomicU64::new(0),
             snapshot_bytes: AtomicU64::new(0),

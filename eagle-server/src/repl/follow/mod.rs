@@ -17,7 +17,7 @@ mod wire;
 pub use handshake::{Answer, Introduction, ask, keyspace_bytes};
 pub(crate) use handshake::{
     Description, ask_ancestry, describe, introduce, is_password_derived, node_id, redis_version,
-    tell_node_id, tell_of_loss,
+    refusal_in, tell_node_id, tell_of_loss,
 };
 pub(crate) use link::LossReport;
 pub use link::{Following, Link, LinkPhase, OwnKey, Recast};

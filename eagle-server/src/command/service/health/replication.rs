@@ -47,7 +47,9 @@ pub(super) fn primary(case: &Case<'_>) -> Option<Finding> {
             Finding::warning(Reason::PrimaryLost, detail)
         }
         _ => {
-            let cause = link.obstacle().map(|cause| format!(": {cause}"));
+            let refusal = link.refusal.lock().map(str::to_owned);
+            let cause = refusal.or_else(|| link.obstacle());
+            let cause = cause.map(|cause| format!(": {cause}"));
             let detail = format!(
                 "There is no link to {primary}{}. {reads}.",
                 cause.unwrap_or_default()

@@ -11,7 +11,7 @@ use crate::node::{Node, Thread};
 use crate::repl::ancestry::Ancestry;
 use crate::repl::follow::{
     Answer, Dialing, Introduction, Payload, Wire, ask, ask_ancestry, describe, introduce, node_id,
-    redis_version, tell_node_id, tell_of_loss,
+    redis_version, refusal_in, tell_node_id, tell_of_loss,
 };
 use crate::repl::{Doubt, HandoverPhase, History, Link, LinkPhase, random_hex_id};
 use eagle_base::config::Config;
@@ -53,6 +53,11 @@ pub(in crate::command) fn run(node: &Arc<Node>, link: &Arc<Link>) {
         let is_closed = |error: &io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
         let has_waited = patience.is_some() && ended.as_ref().is_err_and(is_closed);
         let (phase, was_up) = (link.phase(), link.is_up());
+        *link.refusal.lock() = ended
+            .as_ref()
+            .err()
+            .filter(|_| !was_up)
+            .and_then(refusal_in);
         shortage.note(node, &ended, phase == LinkPhase::Sync);
         // Give back this thread's cached pages: other threads cannot ask for them while it sleeps.
         thread.give_back();
