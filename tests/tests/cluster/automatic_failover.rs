@@ -164,6 +164,55 @@ fn a_primary_that_shuts_down_first_makes_its_returned_replica_synchronous() {
     assert!(!replica.log().contains("may lack acknowledged writes"));
 }
 
+/// Takes a snapshot of the primary, and then overwrites `bar`.
+fn snapshot_and_overwrite(primary: &Server) -> Vec<u8> {
+    primary.client().call(&["SAVE"]).assert_ok();
+    let snapshot = std::fs::read(primary.dir().join("dump.rdb")).unwrap();
+    served(primary, &["SET", "bar", "unwanted"]).assert_ok();
+    snapshot
+}
+
+#[test]
+fn a_snapshot_that_is_brought_to_a_primary_replaces_the_data_of_its_shard() {
+    let mut cluster = cluster();
+    let snapshot = snapshot_and_overwrite(&cluster.nodes[PRIMARY]);
+    for node in &cluster.nodes {
+        node.signal(Signal::STOP);
+    }
+    cluster.nodes.iter_mut().for_each(Server::kill9);
+    std::fs::write(cluster.nodes[PRIMARY].dir().join("dump.rdb"), snapshot).unwrap();
+    cluster.nodes.iter_mut().for_each(Server::start);
+    assert_eq!(
+        served(&cluster.nodes[PRIMARY], &["GET", "bar"]).text(),
+        "first"
+    );
+    wait_until("the replica to have the restored value", LONG, || {
+        let replies = cluster.nodes[REPLICA]
+            .client()
+            .pipeline(&[vec!["READONLY"], vec!["GET", "bar"]]);
+        replies[1].bytes() == Some(b"first")
+    });
+}
+
+#[test]
+fn a_restored_primary_that_was_replaced_meanwhile_keeps_a_copy() {
+    let mut cluster = cluster();
+    let snapshot = snapshot_and_overwrite(&cluster.nodes[PRIMARY]);
+    cluster.nodes[PRIMARY].stop();
+    served(&cluster.nodes[REPLICA], &["SET", "bar", "later"]).assert_ok();
+    std::fs::write(cluster.nodes[PRIMARY].dir().join("dump.rdb"), snapshot).unwrap();
+    cluster.nodes[PRIMARY].start();
+    wait_synchronous(&cluster, REPLICA, PRIMARY);
+    assert_eq!(
+        served(&cluster.nodes[REPLICA], &["GET", "bar"]).text(),
+        "later"
+    );
+    wait_until("health to report the copy", LONG, || {
+        let health = cluster.nodes[PRIMARY].client().call(&["INFO", "health"]);
+        health.text().contains("copy_kept")
+    });
+}
+
 #[test]
 fn a_shard_goes_on_after_most_of_its_keepers_were_replaced_by_force() {
     let mut cluster = cluster();

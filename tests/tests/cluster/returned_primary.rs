@@ -186,6 +186,19 @@ fn a_replica_follows_an_empty_server_when_it_is_told_to() {
 }
 
 #[test]
+fn a_primary_keeps_its_data_from_a_replica_that_was_promoted_without_a_copy() {
+    let [mut primary, mut replica] = pair(without_options(), without_options());
+    primary.kill9();
+    lose_disk(&mut replica);
+    replica.start();
+    serve(&replica, &["REPLICAOF", "NO", "ONE"]);
+    serve(&replica, &["SET", "bar", "meanwhile"]);
+    primary.start();
+    follow(&primary, &replica);
+    assert!(has_kept(&primary, "first"));
+}
+
+#[test]
 fn a_replica_may_be_set_to_accept_the_loss() {
     let accepting = launch().option("replica-accept-data-loss", "yes");
     let [mut primary, replica] = pair(launch(), accepting);

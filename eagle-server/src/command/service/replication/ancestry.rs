@@ -25,6 +25,9 @@ use xxhash_rust::xxh3::xxh3_128;
 
 const EXTENSION: &str = "ancestry";
 
+/// Stands for the primary of a replica that was promoted before its first copy. Any server may be that primary.
+const UNREACHED_PRIMARY: u128 = 1;
+
 /// The path that the snapshot file had at startup, with `extension` appended.
 pub(in crate::command) fn beside_snapshot(node: &Node, extension: &str) -> PathBuf {
     let first = node.repair().first_snapshot.get().cloned();
@@ -94,6 +97,9 @@ pub(super) fn cause_of_promotion(node: &Node) -> Cause {
     note_caught_up(node);
     node.replication.ancestry().caught_up_at = None;
     let cluster = node.cluster.as_ref();
+    if cluster.is_none() && own(node).primary == 0 {
+        change(node, |own| own.primary = UNREACHED_PRIMARY);
+    }
     let by_rules = cluster.and_then(|cluster| cluster.look(ClusterState::promotion_cause));
     // The rules of lossless failover trust a pool, but an old copy of one lacks writes.
     let is_doubtful = node.replication.ancestry().is_pool_copied && own(node).is_reloaded;
@@ -375,9 +381,14 @@ pub(super) fn must_keep(node: &Node, link: &Link, position: &Position, primary: 
         (position.number() <= own.position.number()).then_some(!has_lost && !may_be_later)
     });
     let must_keep = match may_replace {
+        // A replica may have been elected while an administrator restored its primary. The kept copy tells that the restore is undone.
+        Some(true) if node.cluster.is_some() => position.is_restored_after(&primary.position),
         Some(true) => gives_up_own_writes(node, position, &primary.position),
         Some(false) => true,
-        None => is_related(node, link, primary),
+        None => {
+            is_related(node, link, primary)
+                || primary.primary == UNREACHED_PRIMARY && guards_data(node)
+        }
     };
     must_keep && !is_pure_cache(&node.config.load())
 }

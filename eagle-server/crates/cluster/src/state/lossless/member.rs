@@ -30,7 +30,7 @@ impl ClusterState {
             DataSource::Repair => true,
             DataSource::Other => false,
         };
-        let source = loaded.source;
+        let (source, is_trusted) = (loaded.source, loaded.is_trusted);
         self.note_position(loaded, has_kept);
         if !is_same_pool || !has_kept {
             self.save(true);
@@ -42,7 +42,9 @@ impl ClusterState {
             DataSource::AppendOnlyFiles => standing.is_fsynced,
             DataSource::Pool | DataSource::Repair | DataSource::Other => has_kept,
         };
-        if standing.is_complete && !has_all {
+        // The data that an administrator gives a primary replace those of its shard, unless another node has been elected meanwhile.
+        let is_restored = is_trusted && self.me().serves_slots() && !self.doubts_own_data();
+        if standing.is_complete && !has_all && !is_restored {
             let text = "Lossless failover: this node did not keep its data, and may lack acknowledged writes.";
             self.log(LogLevel::Warning, text);
             self.lose_completeness();
