@@ -322,7 +322,12 @@ impl Compressor {
         // A dictionary that is newer than the count has had no chance to get users.
         if numbers.len() == usize::from(DICTIONARIES) && self.counted_current == current {
             let older = numbers.into_iter().filter(|number| *number != current);
-            walk.leaving = older.min_by_key(|number| users[usize::from(*number)]);
+            walk.leaving = older.min_by_key(|number| {
+                (
+                    !keyspace.compression.is_retiring(*number),
+                    users[usize::from(*number)],
+                )
+            });
         }
         if let Some(leaving) = walk.leaving {
             keyspace.compression.set_retiring(leaving, true);

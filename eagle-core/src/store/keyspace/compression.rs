@@ -197,7 +197,7 @@ impl Compression {
         };
     }
 
-    pub(super) fn is_retiring(&self, number: u8) -> bool {
+    pub(in crate::store) fn is_retiring(&self, number: u8) -> bool {
         self.retiring.load(Relaxed) >> number & 1 == 1
     }
 

@@ -128,6 +128,8 @@ impl Training {
 /// Dictionaries that are not yet in the pool, the one that saves most first.
 pub(in crate::store) struct Trained {
     dictionaries: Vec<(Vec<u8>, Trial)>,
+    /// Each of several kinds has got one.
+    has_all_kinds: bool,
     flushes: u64,
 }
 
@@ -230,6 +232,7 @@ impl Keyspace {
             }
         }
         (!dictionaries.is_empty()).then_some(Trained {
+            has_all_kinds: kinds.len() > 1 && dictionaries.len() == kinds.len(),
             dictionaries,
             flushes,
         })
@@ -278,7 +281,7 @@ impl Keyspace {
         if self.compression.training.lock().flushes != trained.flushes {
             return;
         }
-        let mut lowest = Misfits::default();
+        let (mut lowest, shared) = (Misfits::default(), self.current_dictionary(reader));
         for (bytes, trial) in &trained.dictionaries {
             let added = self.add_dictionary(reader, bytes);
             let mut training = self.compression.training.lock();
@@ -293,6 +296,11 @@ impl Keyspace {
                 lowest.0[number] = Some(percent.min(lowest.0[number].unwrap_or(percent)));
                 training.misfits.0[number] = lowest.0[number];
             }
+        }
+        // A dictionary that all kinds have shared fits a part of each. It would keep those values, and so outlast that of a kind.
+        let mut trials = trained.dictionaries.iter().map(|(_, trial)| trial);
+        if trained.has_all_kinds && trials.all(|trial| trial.replaced == shared) {
+            self.compression.set_retiring(shared, true);
         }
     }
 

@@ -86,7 +86,12 @@ fn first_batch(accesses: &[Access]) -> &[Access] {
 }
 
 fn holds_the_law(load: Load) {
-    let server = Launch::eagledb().option("preset", "cache").start();
+    let mut launch = Launch::eagledb().option("preset", "cache");
+    // Compressed, these data fit, so that nothing would be evicted.
+    if matches!(load, Load::SessionsAmidExpiry) {
+        launch = launch.option("compression", "no");
+    }
+    let server = launch.start();
     let mut client = server.client();
     for db in 0..3 {
         must_run(&mut client, &format!("SELECT {db}"));
