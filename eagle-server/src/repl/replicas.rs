@@ -374,9 +374,13 @@ impl Replicas {
             .count()
     }
 
-    /// How many have acknowledged everything before `position`.
+    pub fn count_online(&self) -> usize {
+        self.count(|_| true)
+    }
+
+    /// How many have acknowledged everything before `position`. A replica that still loads its snapshot lacks even the writes before 0.
     pub fn count_acked(&self, position: u64) -> usize {
-        self.count(|replica| replica.acked() >= position)
+        self.count(|replica| replica.has_acked() && replica.acked() >= position)
     }
 
     /// How many have everything before `position` in their synced append-only files.
@@ -460,6 +464,7 @@ mod tests {
         assert_eq!(replicas.count_acked(50), 0);
         a.replica.set_online(1000);
         b.replica.set_online(1000);
+        assert_eq!((replicas.count_online(), replicas.count_acked(0)), (2, 1));
         b.replica.acknowledge(40, 1008);
         b.replica.acknowledge(30, 1009);
         assert_eq!(b.replica.acked(), 40, "a position once acknowledged stays");
@@ -478,7 +483,7 @@ mod tests {
         let one = join(&replicas, 1, ReplicaOffer::default());
         one.replica.set_online(1000);
         crate::session::Registry::default().end(&one.replica.client);
-        assert_eq!((replicas.len(), replicas.count_acked(0)), (0, 0));
+        assert_eq!((replicas.len(), replicas.count_online()), (0, 0));
         assert!(replicas.all().is_empty());
     }
 

@@ -88,14 +88,14 @@ fn await_replicas(node: &Node, cluster: &Cluster, job: &Job, head: u64) -> Resul
     let (mut known, mut is_told) = (replicas.len(), false);
     wait_until(node, job, || {
         let (needed, names) = replicas_needed(&cluster.topology());
-        if replicas.count_acked(head) >= needed.max(replicas.count_acked(0)) {
+        if replicas.count_acked(head) >= needed.max(replicas.count_online()) {
             return Ok(true);
         }
         if std::mem::replace(&mut known, replicas.len()) < known {
             ask_for_acks(node, head);
         }
         // A replica that is in a full synchronisation may take any time.
-        if known >= needed && replicas.count_acked(0) < known {
+        if known >= needed && replicas.count_online() < known {
             connected_at = Instant::now();
         }
         let waited_s = connected_at.elapsed().as_secs();
