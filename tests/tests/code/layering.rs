@@ -159,7 +159,7 @@ fn the_core_reads_no_clock_randomness_or_environment() {
         (r"Instant::now|\.elapsed\(", waits),
         ("SystemTime|clock_gettime|rdtsc", "process/usage"),
         // The index of time series labels is on the heap, and clients choose its keys.
-        ("RandomState|getrandom|rand::", "keyspace/tags"),
+        (r"(?-u)RandomState|getrandom|\brand::", "keyspace/tags"),
         ("std::env|env::|getenv", "process/title"),
     ];
     let core = checkout().join("eagle-core/src");

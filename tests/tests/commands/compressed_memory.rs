@@ -149,7 +149,7 @@ impl Sweep {
     fn requests(&self, line: &str, way: Way) -> Vec<Vec<String>> {
         const SCRIPT: &str = "local words = {unpack(ARGV, 2)} for key = 1, tonumber(ARGV[1]) do
             for i = 2, #ARGV do if ARGV[i] == 'k0' then words[i - 1] = 'k' .. key end end
-            redis.pcall(unpack(words)) collectgarbage('step') end";
+            redis.pcall(unpack(words)) collectgarbage() end";
         let each = (1..=self.form.keys).map(|key| self.request(line, key));
         let word = |word: &str| vec![word.to_owned()];
         match way {
@@ -231,7 +231,7 @@ impl Sweep {
             ways.filter(|(number, _)| has_one_key && (wants_all() || turn % 3 == *number))
         {
             let (heap, pool, all_sent) = self.measure(line, way);
-            // A script has a reply once in the protocol, and once as Lua values. It collects them a few calls later.
+            // A script has a reply once in the protocol, and once as Lua values. Both may be in growing buffers.
             let replies = if way == Way::Script {
                 4 * sent
             } else {
@@ -310,6 +310,11 @@ fn long_strings() {
 }
 
 #[test]
+fn one_string_in_chunks() {
+    sweep("string", 1, 2400, 10_000);
+}
+
+#[test]
 fn short_strings() {
     sweep("string", 4000, 6, 1000);
 }
@@ -327,6 +332,16 @@ fn packed_hashes() {
 #[test]
 fn hashes_that_are_tables() {
     sweep("hash", 1500, 50, 280);
+}
+
+#[test]
+fn one_large_hash() {
+    sweep("hash", 1, 12_000, 2000);
+}
+
+#[test]
+fn one_large_sorted_set() {
+    sweep("zset", 1, 12_000, 2000);
 }
 
 #[test]
