@@ -9,7 +9,7 @@ use super::dash::Words;
 use super::dash::layout::{NodeRef, Record};
 use super::dash::verify::{self, Visitor};
 use super::encoding::compressed::Compressed;
-use super::root::VERSION_COLLECTIONS;
+use super::root::{VERSION_COLLECTIONS, VERSION_MEMBERS};
 use super::trash::HEADER_BYTES;
 use crate::pmem::{Offset, Pool};
 
@@ -61,7 +61,7 @@ impl Checker<'_> {
         true
     }
 
-    /// Checks the compressed chunk of a list or stream. Returns whether its elements can be read. They cannot if the value is not in use any
+    /// Checks the compressed chunk of a list, stream or string. Returns whether its elements can be read. They cannot if the value is not in use any
     /// more, because its dictionary may have been removed.
     pub(super) fn compressed_chunk(
         &mut self,
@@ -141,14 +141,33 @@ impl Checker<'_> {
         verify::table_from(&self.reader, root, cursor, &mut found);
         self.found(&mut found);
         for record in found.records {
-            self.member(record);
+            self.reach_member(record);
         }
     }
 
-    fn member(&mut self, record: Record) -> Vec<u8> {
+    fn reach_member(&mut self, record: Record) -> Blob {
         let blob = Blob::of(&self.reader, record);
         self.reach(record.blob(), blob.len());
-        blob.key(&self.reader).to_vec()
+        blob
+    }
+
+    /// Checks a member that is in use, and returns its name.
+    fn member(&mut self, record: Record) -> Vec<u8> {
+        let (blob, reader) = (self.reach_member(record), self.reader);
+        let Some(stored) = blob.compressed_part(&reader) else {
+            return blob.key(&reader).to_vec();
+        };
+        self.needs_layout(VERSION_MEMBERS, blob.at());
+        let plain = reader.try_expand(stored);
+        let name = blob
+            .compressed_name(&reader)
+            .map_or(Some(blob.key(&reader)), |_| plain.as_deref());
+        if plain.is_none()
+            || name.is_some_and(|name| reader.hasher.hash(name) != blob.hash(&reader))
+        {
+            self.fault(format!("member {:#x} cannot be expanded", blob.at()));
+        }
+        name.unwrap_or(stored.0).to_vec()
     }
 }
 

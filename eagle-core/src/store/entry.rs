@@ -179,6 +179,9 @@ impl Encoding {
     pub(super) const COMPRESSED_RAW: Encoding = Encoding::Listpack;
     pub(super) const COMPRESSED_EMBSTR: Encoding = Encoding::Intset;
 
+    /// With the kind of a sorted set, this marks a member whose name is compressed. No entry has that form.
+    pub(super) const COMPRESSED_NAME: Encoding = Encoding::Int;
+
     /// These mark a value of another type as compressed. The first stands for [`Encoding::Listpack`]. The second stands for
     /// [`Encoding::Intset`], and the third, in a hash, for [`Encoding::Hashtable`].
     pub(super) const COMPRESSED_PACKED: Encoding = Encoding::Raw;

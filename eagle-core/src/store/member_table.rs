@@ -15,6 +15,7 @@ use super::dash::layout::{NodeRef, Record};
 use super::dash::size::table_bytes;
 use super::dash::table::{self, Found};
 use super::dash::{Words, WordsMut, walk};
+use super::encoding::compressed::Content;
 use super::entry::{Encoding, TypeCode};
 use super::error::StoreError;
 use super::trash::{HEADER_BYTES, Trashed};
@@ -65,6 +66,17 @@ impl MemberTable {
         for (name, value) in members {
             records.push((writer.hasher.hash(name), write(writer, name, value)?));
         }
+        MemberTable::of_records(writer, records, build)
+    }
+
+    fn of_records<'w, 'a>(
+        writer: &mut PoolWriter<'w, 'a>,
+        records: Vec<(Hash, Record)>,
+        build: impl FnOnce(
+            &mut PoolWriter<'w, 'a>,
+            std::vec::IntoIter<(Hash, Record)>,
+        ) -> Result<NodeRef, StoreError>,
+    ) -> Result<MemberTable, StoreError> {
         let len = records.len() as u64;
         let root = build(writer, records.into_iter())?;
         let mut header = [0; HEADER_BYTES / 8];
@@ -80,8 +92,14 @@ impl MemberTable {
         writer: &mut PoolWriter<'_, '_>,
     ) -> Result<MemberTable, StoreError> {
         let reader = writer.reader();
-        let records = self.records(&reader).into_iter();
-        MemberTable::build(writer, records.map(|record| pair(&reader, record)))
+        let mut records = Vec::new();
+        for record in self.records(&reader) {
+            records.push((
+                Blob::of(&reader, record).hash(&reader),
+                copy(writer, record)?,
+            ));
+        }
+        MemberTable::of_records(writer, records, table::build)
     }
 
     /// The value of the entry's blob.
@@ -130,7 +148,7 @@ impl MemberTable {
             Blob::of_key(reader, record, name)
         });
         let (_, blob) = table::find_by(reader, self.root(reader), hash, read)?;
-        Some(blob.value(reader))
+        Some(blob.field_value(reader))
     }
 
     /// All records, in hash order.
@@ -279,15 +297,45 @@ impl MemberTable {
 
     /// The bytes of the header, the table, and the members by the mean of the first `samples`.
     pub(super) fn bytes(self, reader: &Reader<'_>, samples: usize) -> u64 {
-        let (mut bytes, mut sampled) = (0, 0);
+        let header = reader.pool.usable_size(Offset::from_raw(self.header()));
+        let members = self.sum(reader, samples, |blob, _| {
+            Pool::size_class(blob.len() as usize)
+        });
+        header as u64 + table_bytes(reader, self.root(reader)) + members
+    }
+
+    /// The sum of `measure` over all members, by the mean of the first `samples`.
+    pub(super) fn sum(
+        self,
+        reader: &Reader<'_>,
+        samples: usize,
+        measure: impl Fn(&Blob, Record) -> usize,
+    ) -> u64 {
+        let (mut sum, mut sampled) = (0, 0);
         walk::for_each(reader, self.root(reader), &mut |member| {
-            bytes += Pool::size_class(Blob::of(reader, member).len() as usize) as u128;
+            sum += measure(&Blob::of(reader, member), member) as u128;
             sampled += 1;
             sampled < samples
         });
-        let members = bytes * u128::from(self.len(reader)) / sampled.max(1) as u128;
-        let header = reader.pool.usable_size(Offset::from_raw(self.header()));
-        header as u64 + table_bytes(reader, self.root(reader)) + members as u64
+        (sum * u128::from(self.len(reader)) / sampled.max(1) as u128) as u64
+    }
+
+    /// The bytes of all plain names and values. It decompresses nothing.
+    pub(super) fn plain_len(self, reader: &Reader<'_>) -> u64 {
+        self.sum(reader, usize::MAX, |blob, _| {
+            let (name, value) = blob.plain_lens(reader);
+            name + value
+        })
+    }
+
+    /// Whether `test` holds for one of the first members. They are a random sample.
+    pub(super) fn has_among_first(
+        self,
+        reader: &Reader<'_>,
+        count: usize,
+        test: impl Fn(&Blob) -> bool,
+    ) -> bool {
+        self.sum(reader, count, |blob, _| usize::from(test(blob))) > 0
     }
 
     /// Frees some members of a table in the trash; whether none is left.
@@ -315,27 +363,66 @@ pub(super) enum Removal {
 /// The name and value of a record's blob.
 pub(super) fn pair<'a>(reader: &Reader<'a>, record: Record) -> (&'a [u8], &'a [u8]) {
     let blob = Blob::of(reader, record);
-    (blob.key(reader), blob.value(reader))
+    (blob.key(reader), blob.field_value(reader))
 }
 
 /// Writes the blob of a member that does not expire.
+#[inline]
 pub(super) fn write(
     writer: &mut PoolWriter<'_, '_>,
     name: &[u8],
     value: &[u8],
 ) -> Result<Record, StoreError> {
-    if value.is_empty() {
+    write_field(writer, (name, value), None)
+}
+
+/// Writes the blob of a field. Its value is compressed if the writer wants that.
+#[inline]
+pub(super) fn write_field(
+    writer: &mut PoolWriter<'_, '_>,
+    (name, value): Pair<'_>,
+    ttl_at: Option<u64>,
+) -> Result<Record, StoreError> {
+    if value.is_empty() && ttl_at.is_none() {
         return write_lean(writer, name);
     }
+    let compressed = (!value.is_empty())
+        .then(|| writer.shrunk(value, Content::Member, 0))
+        .flatten();
+    write_form(writer, (name, value), ttl_at, compressed.as_deref())
+}
+
+/// Writes the blob of a field, with the form `compressed` of its value if there is one.
+#[inline]
+pub(super) fn write_form(
+    writer: &mut PoolWriter<'_, '_>,
+    (name, value): Pair<'_>,
+    ttl_at: Option<u64>,
+    compressed: Option<&[u8]>,
+) -> Result<Record, StoreError> {
     let draft = Draft {
         code: TypeCode::String,
-        encoding: Encoding::Raw,
+        encoding: compressed.map_or(Encoding::Raw, |_| Encoding::COMPRESSED_RAW),
         clock: 0,
-        ttl_at: None,
+        ttl_at,
         key: name,
-        value,
+        value: compressed.unwrap_or(value),
     };
     draft.write(writer)
+}
+
+/// Writes a copy of a member's blob, in the form that it has.
+pub(super) fn copy(writer: &mut PoolWriter<'_, '_>, record: Record) -> Result<Record, StoreError> {
+    let reader = writer.reader();
+    let blob = Blob::of(&reader, record);
+    let bytes = reader.bytes(blob.at(), blob.len() as usize);
+    let at = writer.alloc(bytes.len())?;
+    writer.fill(at, bytes);
+    // The transaction may hold back a new score or expiry.
+    if let Some(word_at) = blob.ttl_word() {
+        writer.fill_word(at + (word_at - blob.at()), reader.load(word_at));
+    }
+    Ok(Record::new(at, record.meta()))
 }
 
 /// The hashes of up to [`PREFETCH_MAX`] members, whose look-ups in the table at `root` then wait for memory together.

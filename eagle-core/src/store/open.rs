@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::entry::ValueType;
 use super::keyspace::Keyspace;
-use super::root::{self, SUBTYPE_NAME_BYTES, SUBTYPES, VERSION, VERSION_COLLECTIONS, VERSION_MIN};
+use super::root::{self, SUBTYPE_NAME_BYTES, SUBTYPES, VERSION, VERSION_MEMBERS, VERSION_MIN};
 use super::types;
 use super::view::View;
 use crate::pmem::{self, Damaged, Inspection, Offset, OutOfSpace, Pool, try_undamaged};
@@ -242,7 +242,7 @@ impl Keyspace {
 
 /// Why this program cannot use a keyspace with this layout version; `None` if it can. Reads the root area only.
 fn refusal(pool: &Pool, version: u64) -> Option<String> {
-    if version > VERSION_COLLECTIONS {
+    if version > VERSION_MEMBERS {
         return Some(format!("the keyspace has layout version {version}"));
     }
     let unknown = (0..SUBTYPES as u8).filter_map(|subtype| {

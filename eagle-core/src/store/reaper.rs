@@ -80,6 +80,7 @@ impl Keyspace {
                     guard: &guard,
                     hasher: self.hasher(),
                     dictionaries: &self.compression.dictionaries,
+                    shrinker: None,
                 };
                 let is_held = |array| self.is_in_snapshot(array);
                 let blocks_min = REAP_BLOCKS.min(budget - freed);

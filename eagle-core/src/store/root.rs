@@ -49,6 +49,9 @@ pub(super) const VERSION_COMPRESSED: u64 = 9;
 /// The layout version of a pool that may contain compressed collections too.
 pub(super) const VERSION_COLLECTIONS: u64 = 10;
 
+/// The layout version of a pool that may contain compressed members of large collections, and compressed chunks of strings.
+pub(super) const VERSION_MEMBERS: u64 = 11;
+
 /// The maximum number of compression dictionaries. They are numbered from 1 to this value.
 pub(super) const DICTIONARIES: u8 = 8;
 

@@ -53,10 +53,23 @@ impl ReadScope {
         }
     }
 
+    /// Reads each item in a scope of its own, which ends when the next item is read. `items` must have read all that it keeps between two
+    /// items.
+    #[inline]
+    pub fn per_item<I: Iterator>(items: I) -> PerItem<I> {
+        PerItem { items, scope: None }
+    }
+
     /// Whether any read so far has got bytes that end with this scope.
     #[inline]
     pub fn has_lent(&self) -> bool {
         HELD.get() > self.held
+    }
+
+    /// Ends the scope, but passes its bytes on to the scope around it.
+    #[inline]
+    pub fn pass_on(self) {
+        std::mem::forget(self);
     }
 
     /// Ends the scope, but passes its bytes on to the scope around it while the thread holds few. Returns whether they stay valid.
@@ -65,7 +78,7 @@ impl ReadScope {
         const HELD_BYTES_MAX: usize = 512 << 10;
         let stay = !self.has_lent() || HELD.get() <= HELD_BYTES_MAX;
         if stay {
-            std::mem::forget(self);
+            self.pass_on();
         }
         stay
     }
@@ -75,6 +88,35 @@ impl Drop for ReadScope {
     #[inline]
     fn drop(&mut self) {
         HELD.set(HELD.get().min(self.held));
+    }
+}
+
+/// See [`ReadScope::per_item`].
+pub struct PerItem<I> {
+    items: I,
+    scope: Option<ReadScope>,
+}
+
+impl<I: Iterator> Iterator for PerItem<I> {
+    type Item = I::Item;
+
+    #[inline]
+    fn next(&mut self) -> Option<I::Item> {
+        self.scope = None;
+        self.scope = Some(ReadScope::begin());
+        self.items.next()
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        self.items.size_hint()
+    }
+}
+
+impl<I: ExactSizeIterator> ExactSizeIterator for PerItem<I> {}
+
+impl<I: Iterator + Clone> Clone for PerItem<I> {
+    fn clone(&self) -> PerItem<I> {
+        ReadScope::per_item(self.items.clone())
     }
 }
 

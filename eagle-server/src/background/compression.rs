@@ -150,6 +150,8 @@ struct Job {
     data_bytes: u64,
     /// The number of allocated and freed bytes that triggered the last pass over the keys.
     cause: u64,
+    /// The members of large values that the last pass has gone through.
+    members: u64,
     ended_at: Instant,
     /// The last value of the total that `traffic` is taken from, and when the job first saw that value.
     latest_traffic: (u64, Instant),
@@ -177,6 +179,7 @@ impl Job {
             own_traffic: 0,
             data_bytes: 0,
             cause: 0,
+            members: 0,
             ended_at: now,
             latest_traffic: (0, now),
             has_work: false,
@@ -232,7 +235,8 @@ impl Job {
             self.latest_traffic = (traffic, Instant::now());
         }
         let is_busy = aim == Aim::Compress && self.latest_traffic.1.elapsed() < PAUSE_MIN / 2;
-        let pause = (PAUSE_MIN + Duration::from_micros(per_key_us * key_count(keyspace)))
+        let pause = (PAUSE_MIN
+            + Duration::from_micros(per_key_us * (key_count(keyspace) + self.members)))
             * if is_busy { BUSY_PAUSE_FACTOR } else { 1 };
         let dictionaries = keyspace.compression_counts().dictionaries;
         if std::mem::replace(&mut self.dictionaries, dictionaries) < dictionaries && !is_paged {
@@ -324,6 +328,7 @@ impl Job {
             self.doublings = DOUBLINGS_MAX.min(self.doublings + 1);
         }
         self.own_traffic = walked.freed_bytes + walked.written_bytes;
+        self.members = walked.members;
         // Plan another pass if keys were skipped because they were recently used: they may be unused by then. Do not plan one under a
         // `*-density` eviction policy, where keys get older only through writes, and not as time passes.
         let will_cool = walked.has_met_warm && !keyspace.density().is_on() && !keyspace.is_paging();

@@ -14,6 +14,9 @@ use eagledb_tests::{Client, Launch, Reply, Server, memory, wants_all};
 /// For a few chunks, the runs of SORT, the fingerprints of lists, and the buffers of the connection.
 const ALLOWED_BYTES: usize = 8 << 20;
 
+/// These hold one whole value plain: their result, or the operand of LCS. With `maxmemory`, a budget limits that.
+const GATHERING: &str = "LCS BITOP ZDIFF ZDIFFSTORE ZINTER ZINTERSTORE ZUNION ZUNIONSTORE";
+
 /// Keys with at least 18 MB together, when they are plain.
 struct Form {
     section: &'static str,
@@ -242,9 +245,13 @@ impl Sweep {
             let notes = if way == Way::Pipeline { 0 } else { pool };
             peaks.push(("the heap", way, heap, replies + notes));
         }
+        let name = &self.request(line, 1)[0];
+        let gathers = self.form.keys == 1 && GATHERING.split(' ').any(|it| it == name);
+        let allowed =
+            ALLOWED_BYTES + usize::from(gathers) * self.form.elements * self.form.element_bytes;
         let failed = peaks
             .into_iter()
-            .filter(|(.., bytes, replies)| *bytes > ALLOWED_BYTES + replies);
+            .filter(|(.., bytes, replies)| *bytes > allowed + replies);
         let text = |(what, way, bytes, replies): (&str, Way, usize, usize)| {
             format!(
                 "{line}: {way:?}, {what} grows by {} KiB, with {} KiB for requests, replies and notes",

@@ -19,6 +19,7 @@ mod chance;
 mod chosen_files;
 mod comparisons;
 mod compressed_collections;
+mod compressed_members;
 mod compressed_queues;
 mod compression;
 mod copied_pools;

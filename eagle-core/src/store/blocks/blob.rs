@@ -179,6 +179,16 @@ impl Blob {
         (self.key_at, self.key_len)
     }
 
+    pub(super) fn value_len(&self) -> usize {
+        self.value_len
+    }
+
+    /// Whether the blob has this kind and encoding.
+    #[inline]
+    pub(super) fn is_form(&self, code: TypeCode, encoding: Encoding) -> bool {
+        (self.header >> 24) as u8 & 0x3f == code as u8 | encoding.code() << 3
+    }
+
     /// Whether the key is `key`.
     #[inline]
     pub(in crate::store) fn key_is(&self, reader: &Reader<'_>, key: &[u8]) -> bool {
@@ -500,7 +510,7 @@ impl Draft<'_> {
         writer: &mut PoolWriter<'_, '_>,
     ) -> Result<Record, StoreError> {
         let (zeros, value) = match self.encoding {
-            Encoding::Int => {
+            Encoding::Int if self.code == TypeCode::String => {
                 let zeros = self.key.len().wrapping_neg() % 8;
                 let number = self.value.len().saturating_sub(INT_BYTES);
                 (&[0; 7][..zeros], &self.value[number..])

@@ -2,11 +2,13 @@
 
 mod blob;
 mod expansion;
+mod member;
 mod reader;
 mod shortened;
 mod writer;
 
 pub(super) use blob::{Blob, Draft, HAS_TTL, entry_of, has_ttl, write_lean};
 pub(super) use expansion::Dictionaries;
+pub(super) use member::HASH_BYTES;
 pub(super) use reader::{Pending, Reader};
-pub(super) use writer::{PoolWriter, WriterState};
+pub(super) use writer::{PoolWriter, Shrinker, WriterState};

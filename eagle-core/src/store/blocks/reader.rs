@@ -114,11 +114,11 @@ impl Words for Reader<'_> {
 
     #[inline]
     fn key_is(&self, record: Record, key: &[u8]) -> bool {
-        Blob::of(self, record).key_is(self, key)
+        Blob::of(self, record).has_name(self, key)
     }
 
     fn key_hash(&self, record: Record) -> Hash {
-        self.hasher.hash(Blob::of(self, record).key(self))
+        Blob::of(self, record).hash(self)
     }
 
     #[inline]

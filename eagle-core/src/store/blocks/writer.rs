@@ -23,6 +23,7 @@ use crate::pmem::{Offset, OutOfSpace, Pool, Tx};
 use crate::store::dash::hash::{Hash, KeyHasher};
 use crate::store::dash::layout::Record;
 use crate::store::dash::{Words, WordsMut};
+use crate::store::encoding::compressed::Content;
 use crate::store::error::StoreError;
 use crate::store::locks::{Locks, sharing};
 use crate::sync::{Guard, WriteGuard};
@@ -67,6 +68,17 @@ impl<'a> WriterState<'a> {
     }
 }
 
+/// Compresses the parts of large values as they are written.
+pub(in crate::store) trait Shrinker {
+    /// Returns `None` unless the result is much shorter than `plain_bytes`.
+    fn shrink(
+        &self,
+        writer: &PoolWriter<'_, '_>,
+        plain: (&[u8], Content),
+        plain_bytes: usize,
+    ) -> Option<Vec<u8>>;
+}
+
 /// Writes the pool inside a transaction.
 pub(in crate::store) struct PoolWriter<'w, 'a> {
     pub(in crate::store) state: &'w mut WriterState<'a>,
@@ -75,6 +87,8 @@ pub(in crate::store) struct PoolWriter<'w, 'a> {
     pub(in crate::store) guard: &'a Guard,
     pub(in crate::store) hasher: &'a KeyHasher,
     pub(in crate::store) dictionaries: &'a super::Dictionaries,
+    /// Set by a change whose members or chunks are compressed at once.
+    pub(in crate::store) shrinker: Option<&'a dyn Shrinker>,
 }
 
 impl<'a> PoolWriter<'_, 'a> {
@@ -88,6 +102,21 @@ impl<'a> PoolWriter<'_, 'a> {
             dictionaries: self.dictionaries,
             pending: self.state.pending,
         }
+    }
+
+    /// The compressed form of a member or chunk, if it should be written so. That form needs `added_bytes` beside it.
+    #[inline]
+    pub(in crate::store) fn shrunk(
+        &self,
+        plain: &[u8],
+        content: Content,
+        added_bytes: usize,
+    ) -> Option<Vec<u8>> {
+        (self.shrinker?).shrink(
+            self,
+            (plain, content),
+            plain.len().saturating_sub(added_bytes),
+        )
     }
 
     /// Ends a change: carries out the store that is held back, so that another change may follow.

@@ -87,6 +87,14 @@ impl<'a> Change<'_, 'a> {
         (is_on && self.compresses_at_once(is_whole)).then_some(self.keyspace)
     }
 
+    /// Lets this change compress the members that it writes, if that is wanted.
+    #[inline]
+    pub(in crate::store) fn shrink_members(&mut self) {
+        if let Some(keyspace) = self.compressing(Content::Member, true) {
+            self.writer.shrinker = Some(keyspace);
+        }
+    }
+
     /// See [`Keyspace::compress_written`].
     pub(in crate::store) fn compress(
         &self,

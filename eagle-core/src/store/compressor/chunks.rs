@@ -1,13 +1,13 @@
-//! The compressor's *visit* to a large list or a stream, which goes through its chunks in many steps.
+//! The compressor's *visit* to a large list, string or stream, which goes through its chunks in many steps.
 //!
 //! The ends of a value are used most. So they are treated like a small value: they stay plain while the key is warm, and are expanded when
-//! they are read often. The chunks between them are always compressed.
+//! they are read often. The chunks between them are always compressed. A string is read anywhere, so all of it is treated like a small value.
 //!
 //! A list may shift between two steps, so that the visit skips chunks. A later walk finds them. But a proof must not miss any dictionary, so
 //! it takes those of a list from the list's tree, all under one lock.
 
 use super::recode::new_form;
-use super::{Aim, Compressor, LOCK_WAIT_MAX, Refused, Task, Walk};
+use super::{Aim, Compressor, HOT_BYTES_MAX, LOCK_WAIT_MAX, Refused, Task, Walk};
 use crate::store::blocks::{Blob, Reader};
 use crate::store::encoding::compressed::Compressed;
 use crate::store::key_slot;
@@ -15,6 +15,7 @@ use crate::store::keyspace::compression::DictionarySet;
 use crate::store::keyspace::{Keyspace, Worker};
 use crate::store::locks::Access;
 use crate::store::types::chunked::{Chunked, Margin, StoredChunk};
+use crate::store::types::members::Members;
 use crate::store::view::View;
 
 /// The bytes at each end that stay plain if the key was used lately, and if it is read often.
@@ -32,12 +33,12 @@ const REFUSALS_MAX: u32 = 100;
 
 pub(super) struct Visit {
     db: u8,
-    key: Vec<u8>,
+    pub key: Vec<u8>,
     /// The next position, or `None` at the end.
-    next: Option<u128>,
+    pub next: Option<u128>,
     /// The last position at the start of the visit. A value that grows faster than the compressor works must not hold up the walk.
     last: Option<u128>,
-    has_compressed: bool,
+    pub has_compressed: bool,
     /// How often in a row the slot stayed locked.
     refusals: u32,
 }
@@ -55,11 +56,8 @@ impl Visit {
     }
 }
 
-/// The entry at `key` and its value, if that has chunks.
-fn find(view: &View<'_>, db: u8, key: &[u8]) -> Option<(Blob, Chunked)> {
-    let reader = view.reader();
-    let blob = view.lookup(&reader, db, key_slot(key), key)?.blob;
-    Some((blob, Chunked::of(&reader, &blob)?))
+fn find(view: &View<'_>, db: u8, key: &[u8]) -> Option<Blob> {
+    Some(view.lookup(&view.reader(), db, key_slot(key), key)?.blob)
 }
 
 impl Compressor {
@@ -71,7 +69,7 @@ impl Compressor {
         mut visit: Visit,
         is_warm: &dyn Fn(u32) -> bool,
     ) -> Option<usize> {
-        let looks = self.visit_chunks((keyspace, worker), walk, &mut visit, is_warm);
+        let looks = self.visit_locked((keyspace, worker), walk, &mut visit, is_warm);
         visit.refusals = looks.map_or(visit.refusals + 1, |_| 0);
         if visit.refusals == REFUSALS_MAX {
             keyspace.compression.note_placed(DictionarySet::ALL);
@@ -82,7 +80,7 @@ impl Compressor {
         looks
     }
 
-    fn visit_chunks(
+    fn visit_locked(
         &mut self,
         (keyspace, worker): (&Keyspace, &mut Worker),
         walk: &mut Walk,
@@ -93,10 +91,37 @@ impl Compressor {
             keyspace.lock_and_pin(Access::Slots(&[key_slot(&visit.key)]), Some(LOCK_WAIT_MAX))?;
         let mut view = keyspace.view_with(locks, worker, &guard, 0, LOCK_WAIT_MAX);
         let reader = view.reader();
-        let Some((blob, value)) = find(&view, visit.db, &visit.key) else {
-            visit.next = None;
-            return Some(1);
+        let blob = find(&view, visit.db, &visit.key);
+        let is_warm = blob.is_some_and(|blob| is_warm(blob.clock(&reader)));
+        let is_hot = self
+            .hot
+            .contains(&reader.hasher.hash(&visit.key).position());
+        let looks = match blob {
+            Some(blob) if let Some(value) = Chunked::of(&reader, &blob) => {
+                self.visit_chunks(&mut view, walk, visit, value, (is_warm, is_hot))?
+            }
+            Some(blob) if let Some(members) = Members::of(&reader, &blob) => {
+                self.visit_members(&mut view, walk, visit, members, is_warm || is_hot)
+            }
+            _ => {
+                visit.next = None;
+                0
+            }
         };
+        view.commit();
+        Some(looks + 1)
+    }
+
+    fn visit_chunks(
+        &mut self,
+        view: &mut View<'_>,
+        walk: &mut Walk,
+        visit: &mut Visit,
+        value: Chunked,
+        (is_warm, is_hot): (bool, bool),
+    ) -> Option<usize> {
+        let (keyspace, reader) = (view.keyspace(), view.reader());
+        let is_string = matches!(value, Chunked::String(_));
         if visit.last.is_none() {
             visit.last = value.until(&reader, u128::MAX).map(|chunk| chunk.last);
             if walk.is_proof && matches!(value, Chunked::List(_)) {
@@ -105,19 +130,16 @@ impl Compressor {
                     .note_placed(value.dictionaries(&reader, usize::MAX)?);
             }
         }
-        let is_warm = is_warm(blob.clock(&reader));
         let margin = Margin {
             chunks: keyspace.compression.depth_of(value.content()),
-            bytes: match self
-                .hot
-                .contains(&reader.hasher.hash(&visit.key).position())
-            {
+            bytes: match is_hot {
                 true => HOT_MARGIN_BYTES,
                 false => WARM_MARGIN_BYTES * usize::from(is_warm),
             },
         };
         let (is_inner, mut looks) = (std::cell::LazyCell::new(|| value.inner(&reader, margin)), 0);
         while looks < LOCKED_CHUNKS_MAX {
+            let reader = view.reader();
             let position = visit.next.filter(|next| Some(*next) <= visit.last);
             let Some(mut chunk) = position.and_then(|position| value.from(&reader, position))
             else {
@@ -133,13 +155,16 @@ impl Compressor {
                     && !self.refused.has(name) =>
                 {
                     walk.done.has_met_warm |= is_warm;
-                    is_inner(&chunk)
+                    match is_string {
+                        true => !is_warm && !is_hot,
+                        false => is_inner(&chunk),
+                    }
                 }
                 None => false,
             };
             if is_wanted {
                 looks += ATTEMPT_LOOKS;
-                match recode(&mut view, value, &chunk, (walk.aim, walk.leaving)) {
+                match recode(view, value, &chunk, (walk.aim, walk.leaving)) {
                     Some(Some(new)) => {
                         self.count_rewrite(walk, chunk.block_bytes, new.block_bytes);
                         chunk = new;
@@ -153,11 +178,15 @@ impl Compressor {
                     stored.number(),
                     chunk.plain_bytes.saturating_sub(stored.0.len()) as u64,
                 );
-                walk.collections += u64::from(!std::mem::replace(&mut visit.has_compressed, true));
+                let values = if is_string {
+                    &mut walk.strings
+                } else {
+                    &mut walk.collections
+                };
+                *values += u64::from(!std::mem::replace(&mut visit.has_compressed, true));
             }
         }
-        view.commit();
-        Some(looks + 1)
+        Some(looks)
     }
 }
 
@@ -194,9 +223,9 @@ fn recode<'a>(
     )
 }
 
-/// Expands the chunks at the ends of a value that is read often, up to about `bytes_max`. Returns the bytes written, or `None` if `key` has
-/// no such value or is locked.
-pub(super) fn expand_ends(
+/// Expands the parts of a large value that is read often, up to about `bytes_max`. Returns the bytes written, or `None` if `key` has no such
+/// value or is locked.
+pub(super) fn expand_parts(
     keyspace: &Keyspace,
     worker: &mut Worker,
     (db, key): (u8, &[u8]),
@@ -205,11 +234,21 @@ pub(super) fn expand_ends(
     let (locks, guard) =
         keyspace.lock_and_pin(Access::Slots(&[key_slot(key)]), Some(LOCK_WAIT_MAX))?;
     let mut view = keyspace.view_with(locks, worker, &guard, 0, LOCK_WAIT_MAX);
-    let (_, value) = find(&view, db, key)?;
-    let margin = Margin {
-        chunks: 0,
-        bytes: HOT_MARGIN_BYTES,
+    let (reader, blob) = (view.reader(), find(&view, db, key)?);
+    let written_bytes = match Members::of(&reader, &blob) {
+        Some(members) => super::members::expand(&mut view, members, bytes_max),
+        None => expand_ends(&mut view, Chunked::of(&reader, &blob)?, bytes_max),
     };
+    view.commit();
+    Some(written_bytes)
+}
+
+fn expand_ends(view: &mut View<'_>, value: Chunked, bytes_max: u64) -> u64 {
+    let bytes = match value {
+        Chunked::String(_) => HOT_BYTES_MAX as usize / 2,
+        Chunked::List(_) | Chunked::Stream(_) => HOT_MARGIN_BYTES,
+    };
+    let margin = Margin { chunks: 0, bytes };
     let margins = value.margins(&view.reader(), margin);
     let mut outermost_first = Vec::from_iter(
         margins
@@ -223,11 +262,10 @@ pub(super) fn expand_ends(
             && let Some(chunk) = value
                 .from(&view.reader(), position)
                 .filter(|chunk| chunk.compressed.is_some())
-            && let Some(Some(new)) = recode(&mut view, value, &chunk, (Aim::Expand, None))
+            && let Some(Some(new)) = recode(view, value, &chunk, (Aim::Expand, None))
         {
             written_bytes += new.block_bytes;
         }
     }
-    view.commit();
-    Some(written_bytes)
+    written_bytes
 }

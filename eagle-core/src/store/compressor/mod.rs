@@ -9,6 +9,7 @@
 //! value at a place that the walk has already passed. Such a writer marks the value's dictionary as used.
 
 mod chunks;
+mod members;
 mod recode;
 
 use std::collections::HashSet;
@@ -18,7 +19,7 @@ use std::time::Duration;
 use super::blocks::{Blob, Reader};
 use super::dash::layout::Record;
 use super::dash::walk;
-use super::encoding::compressed::Compressed;
+use super::encoding::compressed::{Compressed, Content};
 use super::entry::Encoding;
 use super::keyspace::compression::CompressionCounts;
 use super::keyspace::training::Misfits;
@@ -26,6 +27,7 @@ use super::keyspace::{Keyspace, Worker};
 use super::locks::Access;
 use super::root::DICTIONARIES;
 use super::types::chunked::Chunked;
+use super::types::members::Members;
 use super::view::View;
 use super::{DATABASES_MAX, SLOTS};
 use chunks::Visit;
@@ -39,6 +41,9 @@ const STEP_BYTES: u64 = 64 << 10;
 
 /// A compressed value counts as hot (often read) if at least this many of its reads were sampled.
 const HOT_READS_MIN: u32 = 4;
+
+/// At most so much of one value is expanded because it is read often. That takes a few milliseconds, under one lock.
+const HOT_BYTES_MAX: u64 = 2 << 20;
 
 /// The goal of a walk over all keys: what the walk does with the values that it finds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -59,6 +64,8 @@ pub struct Walked {
     pub freed_bytes: u64,
     /// The total size in bytes of the new blobs that the walk has written.
     pub written_bytes: u64,
+    /// The members of large hashes and sorted sets that the walk has gone through. Each takes about as long as a key.
+    pub members: u64,
     /// True if the walk left some values uncompressed because they were used recently.
     pub has_met_warm: bool,
     /// True if another walk is needed, even if no key changes in the meantime.
@@ -203,7 +210,23 @@ impl Compressor {
                         walk.tasks
                             .push(Task::Visit(Visit::new(db, blob.key(&reader))));
                     }
-                } else if self.wants(&view, walk, &blob, is_warm) {
+                    continue;
+                }
+                let is_wanted = self.wants(&view, walk, &blob, is_warm);
+                let has_parts = match Members::of(&reader, &blob) {
+                    Some(_) => {
+                        keyspace.may_have_compressed_members()
+                            || walk.aim == Aim::Compress
+                                && keyspace.compression.takes(Content::Member)
+                    }
+                    None => is_wanted && recode::is_long_string(&reader, &blob),
+                };
+                // The tasks are taken from the back, so the visit finds the value in its new form.
+                if has_parts {
+                    walk.tasks
+                        .push(Task::Visit(Visit::new(db, blob.key(&reader))));
+                }
+                if is_wanted {
                     walk.tasks.push(Task::Recode(Wanted {
                         db,
                         key: blob.key(&reader).to_vec(),
@@ -286,7 +309,7 @@ impl Compressor {
             }
             let written = match recode(keyspace, worker, (db, &key), Aim::Expand, None) {
                 Recoded::To { written_bytes, .. } => Some(written_bytes),
-                _ => chunks::expand_ends(keyspace, worker, (db, &key), bytes_max - self.hot_bytes),
+                _ => chunks::expand_parts(keyspace, worker, (db, &key), bytes_max - self.hot_bytes),
             };
             if let Some(written_bytes) = written.filter(|bytes| *bytes > 0) {
                 self.hot.insert(keyspace.hasher().hash(&key).position());

@@ -14,12 +14,20 @@ use crate::store::keyspace::{Keyspace, Worker};
 use crate::store::locks::Access;
 use crate::store::member_table::MemberTable;
 use crate::store::types::hash::flat;
+use crate::store::types::string::chunks::is_worth_splitting;
+use crate::store::types::string::large::Large;
 use crate::store::types::zset::dense;
 use crate::store::view::View;
 
 /// While a snapshot runs, the compressor does not rewrite tables, nor entries that are longer than this. The reason is that the snapshot
 /// uses the form and size of an entry to decide whether to copy it in pieces, and a rewrite changes them.
 const BESIDE_SNAPSHOT_BYTES_MAX: usize = 15 << 10;
+
+/// A string is split under one lock, which takes about a millisecond for each megabyte. So a longer one stays in one piece.
+const SPLIT_BYTES_MAX: usize = 32 << 20;
+
+/// Up to this length, the chunks are compressed under that lock too. Otherwise they are first stored plain.
+const SPLIT_COMPRESSED_BYTES_MAX: usize = 512 << 10;
 
 /// The form that compression has given to a value.
 #[derive(Clone, Copy)]
@@ -76,10 +84,17 @@ fn plain_of<'a>(reader: &Reader<'a>, blob: &Blob) -> Option<&'a [u8]> {
     }
 }
 
+/// Whether the value is a string in one piece that can be compressed only in chunks.
+pub(super) fn is_long_string(reader: &Reader<'_>, blob: &Blob) -> bool {
+    (blob.code(), blob.encoding()) == (TypeCode::String, Encoding::Raw)
+        && (PLAIN_BYTES_MAX + 1..=SPLIT_BYTES_MAX).contains(&blob.plain_lens(reader).1)
+}
+
 /// A quick test, without a lock, of whether the plain value in an entry is worth compressing.
 pub(super) fn may_shrink(keyspace: &Keyspace, reader: &Reader<'_>, blob: &Blob) -> bool {
     match content_of(blob) {
         content if !keyspace.compression.takes(content) => false,
+        _ if is_long_string(reader, blob) => true,
         _ if blob.encoding() == Encoding::Skiplist => members(reader, blob) <= dense::MEMBERS_MAX,
         Content::Table => members(reader, blob) <= flat::FIELDS_MAX,
         content => plain_of(reader, blob).is_some_and(|plain| content.may_shrink(plain)),
@@ -128,6 +143,9 @@ pub(super) fn recode(
     if blob.plain_encoding() == Encoding::Skiplist {
         return recode_sorted_set(view, &here, aim);
     }
+    if aim == Aim::Compress && is_long_string(&reader, &blob) {
+        return split_string(view, &here);
+    }
     let (old, is_table) = (blob.compressed(&reader), content == Content::Table);
     if is_table && keyspace.snapshot_is_on() {
         return Recoded::NotNow;
@@ -174,6 +192,27 @@ pub(super) fn recode(
         gain: Gain::of(&reader, &new),
         freed_bytes: bytes(&blob),
         written_bytes: bytes(&new),
+    })
+}
+
+/// Gives a long string the large form. The visit that follows counts its chunks.
+fn split_string(mut view: View<'_>, here: &FoundEntry) -> Recoded {
+    let string = here.blob.value(&view.reader());
+    if view.keyspace().snapshot_is_on() {
+        return Recoded::NotNow;
+    }
+    if !is_worth_splitting(string) {
+        return Recoded::Refused;
+    }
+    let written =
+        view.change(|change| change.split_string(here, string.len() <= SPLIT_COMPRESSED_BYTES_MAX));
+    let reader = view.reader();
+    let written = written.map(|new| Large::read(&reader, &new).bytes(&reader));
+    view.commit();
+    written.map_or(Recoded::NotNow, |written_bytes| Recoded::To {
+        gain: None,
+        freed_bytes: here.blob.len(),
+        written_bytes,
     })
 }
 

@@ -24,6 +24,11 @@ impl Hash {
         Hash(bits)
     }
 
+    /// Its bits.
+    pub(crate) fn raw(self) -> u64 {
+        self.0
+    }
+
     /// Eight bits kept in the bucket, independent of the position.
     #[inline]
     pub(crate) fn fingerprint(self) -> u8 {

@@ -105,7 +105,19 @@ pub(crate) fn find<W: Words>(words: &W, root: NodeRef, hash: Hash, key: &[u8]) -
     find_by(words, root, hash, is_key).map(|(found, ())| found)
 }
 
-/// The same, where `read` says whether the blob of a record carries the key, and what it has read of that blob.
+/// Finds a record that is in the table.
+#[inline]
+pub(crate) fn find_record<W: Words>(
+    words: &W,
+    root: NodeRef,
+    hash: Hash,
+    blob: u64,
+) -> Option<Found> {
+    let is_it = |record: Record| (record.blob() == blob).then_some(());
+    find_by(words, root, hash, is_it).map(|(found, ())| found)
+}
+
+/// Like [`find`], where `read` says whether the blob of a record carries the key, and what it has read of that blob.
 #[inline]
 pub(crate) fn find_by<W: Words, T>(
     words: &W,

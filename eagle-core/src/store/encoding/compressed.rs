@@ -6,7 +6,10 @@ use std::cell::RefCell;
 use std::sync::OnceLock;
 use zstd::zstd_safe::{self, CCtx, CDict, DCtx, DDict};
 
-/// Strings longer than this are not compressed, because reading any part of a compressed string requires decompressing all of it.
+/// Shorter values are not compressed.
+pub(in crate::store) const PLAIN_BYTES_MIN: usize = 64;
+
+/// Longer values are not compressed in one piece, because reading any part of that piece requires decompressing all of it.
 pub(in crate::store) const PLAIN_BYTES_MAX: usize = 128 << 10;
 
 /// The same for a collection, of which most commands read only one element.
@@ -142,6 +145,9 @@ pub(in crate::store) enum Content {
     /// A packed collection, a JSON document, or the node of a stream.
     Packed,
     ListChunk,
+    StringChunk,
+    /// The value of a field of a large hash, or a member of a large sorted set.
+    Member,
     /// The fields of a hash that is a table, in the format of a packed hash.
     Table,
 }
@@ -150,7 +156,7 @@ impl Content {
     /// A quick test of whether compression is worth trying: the length is within the limits, and a sample does not look random. A string
     /// has one sample. A collection has three, as one of its elements may be random. A table always gains by being packed.
     pub(in crate::store) fn may_shrink(self, plain: &[u8]) -> bool {
-        const SAMPLE_BYTES: usize = 64;
+        const SAMPLE_BYTES: usize = PLAIN_BYTES_MIN;
         /// A sample looks random if it has more distinct byte values than this. In 64 bytes, random data have about 57 distinct values,
         /// base64 has 41, and text about 25.
         const DIFFERENT_MAX: u32 = 48;
@@ -166,8 +172,8 @@ impl Content {
         };
         match self {
             _ if plain.len() > PLAIN_BYTES_MAX => false,
-            Content::String => has_pattern(last / 2),
-            Content::Packed | Content::ListChunk => {
+            Content::String | Content::Member => has_pattern(last / 2),
+            Content::Packed | Content::ListChunk | Content::StringChunk => {
                 [0, last / 2, last].into_iter().any(has_pattern)
             }
             Content::Table => true,

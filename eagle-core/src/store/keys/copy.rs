@@ -6,7 +6,7 @@ use crate::store::blocks::{Blob, Draft, Reader};
 use crate::store::change::{Change, Contents, FoundEntry, Place};
 use crate::store::error::StoreError;
 use crate::store::keyspace::compression::DictionarySet;
-use crate::store::types::{self, chunked::Chunked};
+use crate::store::types::{self, chunked::Chunked, members::Members};
 use crate::store::view::View;
 
 /// A database and a key in it.
@@ -109,6 +109,11 @@ impl Change<'_, '_> {
             Some(value) => value
                 .dictionaries(&reader, CHUNKS_MAX)
                 .unwrap_or(DictionarySet::ALL),
+            None if self.keyspace.may_have_compressed_members()
+                && Members::of(&reader, blob).is_some() =>
+            {
+                DictionarySet::ALL
+            }
             None => blob.dictionary(&reader).into_iter().collect(),
         });
     }

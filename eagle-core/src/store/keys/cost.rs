@@ -5,6 +5,7 @@
 
 use crate::pmem::Pool;
 use crate::store::SLOTS;
+use crate::store::blocks::has_ttl;
 use crate::store::blocks::{Blob, Draft, Reader, entry_of};
 use crate::store::dash::layout::{Form, NodeRef};
 use crate::store::dash::size::{node_bytes, table_bytes};
@@ -14,7 +15,9 @@ use crate::store::field_index::{INDEX_BYTES, index_of};
 use crate::store::keyspace::Keyspace;
 use crate::store::root::{self, ARRAY_BYTES};
 use crate::store::types::hash::flat;
+use crate::store::types::members::Members;
 use crate::store::types::stream::entry::stream_bytes;
+use crate::store::types::string::large::Large;
 use crate::store::types::zset::dense;
 use crate::store::types::{self, Type};
 use crate::store::view::View;
@@ -105,6 +108,30 @@ impl View<'_> {
                 here.ttl_at.is_some(),
             )) as u64
         };
+        if let Some(members) = Members::of(&reader, &blob) {
+            let (table, header) = (members.table(), entry_bytes(size_of::<u64>()));
+            if matches!(members, Members::Hash(_)) && table.len(&reader) <= flat::FIELDS_MAX {
+                let records = table.records(&reader).into_iter();
+                return Some(
+                    header
+                        + flat::table_bytes_of(
+                            records.map(|it| Blob::of(&reader, it).plain_lens(&reader)),
+                        ),
+                );
+            }
+            let stored = table.sum(&reader, samples, |blob, _| {
+                Pool::size_class(blob.len() as usize)
+            });
+            let plain = table.sum(&reader, samples, |blob, it| {
+                blob.plain_block_bytes(&reader, has_ttl(it))
+            });
+            return Some(header + self.value_bytes(db, key, samples)? + plain - stored);
+        }
+        if blob.encoding() == Encoding::Chunked {
+            return Some(entry_bytes(
+                Large::read(&reader, &blob).plain_bytes(&reader) as usize,
+            ));
+        }
         if blob.plain_encoding() == Encoding::Hashtable
             && let Ok(Some(hash)) = self.hash(db, key)
             && hash.len() <= flat::FIELDS_MAX

@@ -10,9 +10,9 @@ use std::sync::atomic::{
 
 use super::Keyspace;
 use super::training::Training;
-use crate::store::blocks::{Dictionaries, PoolWriter, Reader};
+use crate::store::blocks::{Dictionaries, PoolWriter, Reader, Shrinker};
 use crate::store::encoding::compressed::{self, Compressed, Content, PLAIN_BYTES_MAX};
-use crate::store::root::{DICTIONARIES, VERSION_COLLECTIONS, VERSION_COMPRESSED};
+use crate::store::root::{DICTIONARIES, VERSION_COLLECTIONS, VERSION_COMPRESSED, VERSION_MEMBERS};
 
 /// Limits for the sample of reads of compressed strings. It holds at most `READ_KEYS_MAX` keys, and no key whose name is longer than
 /// `READ_KEY_BYTES_MAX`.
@@ -109,7 +109,7 @@ impl FromIterator<u8> for DictionarySet {
     }
 }
 
-/// The key of a list or stream that is being read. The read counts for the compressor only if it meets a compressed chunk.
+/// The key of a large value that is being read. The read counts for the compressor only if it meets a compressed part.
 #[derive(Clone, Copy)]
 pub(in crate::store) struct ReadKey<'a> {
     compression: &'a Compression,
@@ -141,7 +141,7 @@ impl Compression {
     #[inline]
     pub(in crate::store) fn takes(&self, content: Content) -> bool {
         match content {
-            Content::String => !self.spares_strings.load(Relaxed),
+            Content::String | Content::StringChunk => !self.spares_strings.load(Relaxed),
             _ => self.has_collections.load(Relaxed) || self.depth_of(content) > 0,
         }
     }
@@ -226,6 +226,17 @@ impl Compression {
                 *count = count.saturating_add(1);
             }
         }
+    }
+}
+
+impl Shrinker for Keyspace {
+    fn shrink(
+        &self,
+        writer: &PoolWriter<'_, '_>,
+        plain: (&[u8], Content),
+        plain_bytes: usize,
+    ) -> Option<Vec<u8>> {
+        self.compress_written(writer, plain, plain_bytes)
     }
 }
 
@@ -320,7 +331,8 @@ impl Keyspace {
         }
         let version = match content {
             Content::String => VERSION_COMPRESSED,
-            _ => VERSION_COLLECTIONS,
+            Content::StringChunk | Content::Member => VERSION_MEMBERS,
+            Content::Packed | Content::ListChunk | Content::Table => VERSION_COLLECTIONS,
         };
         self.raise_layout(reader.guard, version).ok()?;
         self.compression

@@ -27,11 +27,16 @@ impl Keyspace {
         self.pool().load_u64(self.pool().root(), Ordering::Acquire) >= root::VERSION_COLLECTIONS
     }
 
+    /// Whether the pool has the layout version for compressed members, and for compressed chunks of strings.
+    pub(in crate::store) fn may_have_compressed_members(&self) -> bool {
+        self.pool().load_u64(self.pool().root(), Ordering::Acquire) >= root::VERSION_MEMBERS
+    }
+
     /// Sets the pool's layout version back to the version without compressed values. The caller must have locked all slots, and must know
     /// that no compressed value is left.
     pub(in crate::store) fn lower_layout(&self, guard: &Guard) -> Result<(), OutOfSpace> {
         self.publish_alone(guard, self.root(), |old| match old {
-            root::VERSION_COMPRESSED | root::VERSION_COLLECTIONS => root::VERSION_NAMED_INDEXES,
+            root::VERSION_COMPRESSED..=root::VERSION_MEMBERS => root::VERSION_NAMED_INDEXES,
             other => other,
         })
     }

@@ -91,10 +91,9 @@ impl Change<'_, '_> {
     ) -> Result<(), StoreError> {
         let reader = self.writer.reader();
         let blob = Blob::of(&reader, record);
-        let key = blob.key(&reader);
-        let hash = reader.hasher.hash(key);
         let root = NodeRef::from_raw(reader.load(root_at));
-        let found = table::find(&reader, root, hash, key).expect("found by the walk");
+        let found = table::find_record(&reader, root, blob.hash(&reader), record.blob())
+            .expect("found by the walk");
         let mut bytes = self.bytes_of(record.blob(), blob.len() as usize);
         if is_entry {
             blob.pass_clock(&reader, &mut bytes);

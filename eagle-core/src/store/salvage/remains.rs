@@ -43,7 +43,7 @@ pub(super) fn of<'a>(reader: &Reader<'a>, blob: &Blob) -> Option<(Remains<'a>, O
             let field = Blob::of(reader, record);
             HashField {
                 name: field.key(reader),
-                value: field.value(reader),
+                value: field.field_value(reader),
                 ttl_at: field.ttl_at(reader, record),
             }
         })),

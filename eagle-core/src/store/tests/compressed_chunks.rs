@@ -240,7 +240,7 @@ fn the_trash_needs_no_dictionary_but_keeps_the_layout() {
 }
 
 /// Compresses all values, however little they shrink. Later writes leave their values plain.
-fn compress_all(keyspace: &Keyspace, worker: &mut Worker) {
+pub(super) fn compress_all(keyspace: &Keyspace, worker: &mut Worker) {
     keyspace.compress_collections(true);
     keyspace.compress_at_once(AtOnce::All);
     walks(keyspace, worker, Aim::Compress, 1);

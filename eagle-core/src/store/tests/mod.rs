@@ -4,6 +4,7 @@ mod basics;
 mod clocks;
 mod compressed_chunks;
 mod compressed_collections;
+mod compressed_members;
 mod compression;
 pub(super) mod crash;
 pub(super) mod crash_fields;

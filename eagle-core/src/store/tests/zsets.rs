@@ -21,8 +21,11 @@ pub(in crate::store) enum ZsetOp {
     Unpack,
 }
 
+/// From member 200 on, the names are long enough to be compressed.
 fn name(member: u8) -> Vec<u8> {
-    format!("member-{member}").into_bytes()
+    format!("member-{member}")
+        .repeat(if member < 200 { 1 } else { 150 })
+        .into_bytes()
 }
 
 fn score(member: u8, salt: u8) -> f64 {

@@ -1,7 +1,7 @@
-//! Large lists and streams, whose *chunks* are compressed one by one. The chunks of a stream are its nodes.
+//! Large lists, strings and streams, whose *chunks* are compressed one by one. The chunks of a stream are its nodes.
 //!
 //! A chunk is replaced by the same chunk in another form, under the lock of its slot. Chunks are found by *positions*, which ascend from
-//! the first chunk to the last. The positions in a list shift when elements come or go before them. Those in a stream never do.
+//! the first chunk to the last. The positions in a list shift when elements come or go before them. Those in a string or stream never do.
 
 use std::ops::RangeInclusive;
 
@@ -9,6 +9,7 @@ use super::list::Large;
 use super::stream::TREE_AT;
 use super::stream::index::Index;
 use super::stream::node::NodeHead;
+use super::string::large as string;
 use crate::store::blocks::{Blob, PoolWriter, Reader};
 use crate::store::change::Change;
 use crate::store::encoding::compressed::{Compressed, Content};
@@ -21,6 +22,7 @@ use crate::store::keyspace::compression::DictionarySet;
 pub(in crate::store) enum Chunked {
     List(Large),
     Stream(Index),
+    String(string::Large),
 }
 
 /// A chunk as it is stored.
@@ -54,6 +56,7 @@ impl Chunked {
         match blob.encoding() {
             Encoding::Quicklist => Some(Chunked::List(Large { header: header() })),
             Encoding::Stream => Some(Chunked::Stream(Index::at(header() + TREE_AT))),
+            Encoding::Chunked => Some(Chunked::String(string::Large { header: header() })),
             _ => None,
         }
     }
@@ -62,6 +65,7 @@ impl Chunked {
         match self {
             Chunked::List(_) => Content::ListChunk,
             Chunked::Stream(_) => Content::Packed,
+            Chunked::String(_) => Content::StringChunk,
         }
     }
 
@@ -74,6 +78,10 @@ impl Chunked {
         match self {
             Chunked::List(list) => list.stored_chunk(reader, position.try_into().ok()?),
             Chunked::Stream(nodes) => nodes.node_from(reader, position),
+            Chunked::String(large) => large.stored_chunk(
+                reader,
+                position.try_into().ok()?..string::chunks(large.len(reader)),
+            ),
         }
     }
 
@@ -89,6 +97,12 @@ impl Chunked {
                 list.stored_chunk(reader, position.min(last.into()) as u64)
             }
             Chunked::Stream(nodes) => nodes.node_until(reader, position),
+            Chunked::String(large) => {
+                let end = position
+                    .saturating_add(1)
+                    .min(string::chunks(large.len(reader)).into());
+                large.stored_chunk(reader, (0..end as u64).rev())
+            }
         }
     }
 
@@ -148,6 +162,7 @@ impl Chunked {
         match self {
             Chunked::List(_) => Large::with_plain_chunk(reader, chunk.at, show),
             Chunked::Stream(_) => Some(NodeHead::read(reader, chunk.at).with_body(reader, show)),
+            Chunked::String(_) => Some(string::Large::with_plain_chunk(reader, chunk, show)),
         }
     }
 
@@ -163,11 +178,13 @@ impl Chunked {
         let copy = match self {
             Chunked::List(_) => Large::copy_chunk(writer, chunk.at, compressed),
             Chunked::Stream(_) => Index::copy_node(writer, chunk.at, compressed),
+            Chunked::String(_) => string::Large::copy_chunk(writer, chunk, compressed),
         };
         match (self, copy) {
             (_, Err(_)) => return Ok(false),
             (Chunked::List(list), Ok(copy)) => list.adopt_copy(writer, chunk.first as u64, copy)?,
             (Chunked::Stream(nodes), Ok(copy)) => nodes.adopt_copy(writer, chunk, copy)?,
+            (Chunked::String(large), Ok(copy)) => large.adopt_copy(writer, chunk, copy)?,
         }
         Ok(true)
     }
@@ -181,6 +198,7 @@ impl Chunked {
         match self {
             Chunked::List(list) => list.dictionaries(reader, chunks_max),
             Chunked::Stream(nodes) => nodes.dictionaries(reader, chunks_max),
+            Chunked::String(large) => large.dictionaries(reader, chunks_max),
         }
     }
 }

@@ -9,6 +9,7 @@ mod extended;
 pub(super) mod hash;
 pub mod json;
 pub(super) mod list;
+pub(super) mod members;
 pub mod series;
 pub(super) mod set;
 pub mod sketch;

@@ -7,8 +7,8 @@
 use super::View;
 use crate::store::blocks::{Blob, Reader};
 use crate::store::dash::hash::POSITION_BITS;
-use crate::store::dash::layout::Record;
 use crate::store::error::StoreError;
+use crate::store::member_table::MemberTable;
 use crate::sync::ReadStamp;
 
 const POSITION_MASK: u64 = (1 << POSITION_BITS) - 1;
@@ -28,6 +28,22 @@ pub(in crate::store) struct KeyRef<'v, 'a> {
 }
 
 impl<'a> KeyRef<'_, 'a> {
+    /// Lets the compressor count a read of many members, if the table has compressed ones.
+    #[inline]
+    pub(in crate::store) fn note_read_of(&self, table: MemberTable, count: u64) {
+        /// Single members are cheap to decompress.
+        const COUNT_MIN: u64 = 8;
+        let (keyspace, reader) = (self.view.keyspace(), &self.view.reader());
+        if count >= COUNT_MIN
+            && keyspace.may_have_compressed_members()
+            && table.has_among_first(reader, 2, |blob| blob.compressed_part(reader).is_some())
+        {
+            keyspace
+                .compression
+                .note_read(self.db, self.key, 256 * count as usize);
+        }
+    }
+
     /// Reads a collection that is changed in place. Without a lock, and if the slot has changed meanwhile, looks the
     /// key up again and repeats the read; returns `gone` if the key is no longer there.
     pub(in crate::store) fn read<F, T>(
@@ -55,11 +71,11 @@ impl<'a> KeyRef<'_, 'a> {
 
 /// Scans a table from `cursor` on. `step` returns the records of one bucket and the position after it. Visits at
 /// least `count` records unless the end comes first, and returns the next cursor; zero begins and ends.
-pub(in crate::store) fn scan(
+pub(in crate::store) fn scan<T>(
     cursor: u64,
     count: usize,
-    step: impl Fn(u64) -> (Vec<Record>, Option<u64>),
-    visit: &mut dyn FnMut(Record),
+    step: impl Fn(u64) -> (Vec<T>, Option<u64>),
+    visit: &mut dyn FnMut(T),
 ) -> u64 {
     let mut position = cursor & POSITION_MASK;
     let mut visited = 0;

@@ -402,6 +402,7 @@ impl<'a> View<'a> {
                 guard: self.guard,
                 hasher: self.keyspace.hasher(),
                 dictionaries: &self.keyspace.compression.dictionaries,
+                shrinker: None,
             },
             keyspace: self.keyspace,
             now_ms: self.now_ms,
@@ -451,6 +452,7 @@ impl<'a> View<'a> {
             guard: self.guard,
             hasher: self.keyspace.hasher(),
             dictionaries: &self.keyspace.compression.dictionaries,
+            shrinker: None,
         };
         writer.settle();
         let state = self.state.as_mut().expect("the transaction has begun");

@@ -28,11 +28,13 @@ const PENDING_BYTES: u64 = 128;
 const PACKED_COUNT_MAX: usize = 128;
 const PACKED_LEN_MAX: usize = 64;
 const INTSET_COUNT_MAX: usize = 512;
-/// The limits of the strings, collections and hashes that EagleDB compresses, and of its dense sorted sets.
+/// The limits of the strings, members, collections and hashes that EagleDB compresses in one piece, and of its dense sorted sets.
 const COMPRESSED_STRING_BYTES: RangeInclusive<u64> = 64..=128 << 10;
 const COMPRESSED_COLLECTION_BYTES: RangeInclusive<u64> = 64..=16 << 10;
 const COMPRESSED_FIELDS_MAX: usize = 384;
 const DENSE_COUNT_MAX: usize = 1024;
+/// A longer string is compressed in chunks of this size.
+const CHUNK_BYTES: usize = 16 << 10;
 /// The head of a compressed value, and the rounding of its block.
 const COMPRESSED_VALUE_BYTES: u64 = 16;
 
@@ -165,11 +167,19 @@ fn compressed(value: &Value<'_>, encoded: &[u8], shrinkage: &mut Shrinkage) -> O
         Value::String(bytes) if COMPRESSED_STRING_BYTES.contains(&(bytes.len() as u64)) => {
             shrinkage.add([&bytes[..]].into_iter())
         }
-        Value::Hash(pairs) | Value::PackedHash(pairs) if pairs.len() <= COMPRESSED_FIELDS_MAX => {
+        Value::String(bytes) if bytes.len() > CHUNK_BYTES => (bytes
+            .chunks(CHUNK_BYTES)
+            .map(|chunk| shrinkage.add([chunk].into_iter())))
+        .sum(),
+        Value::Hash(pairs) | Value::PackedHash(pairs) => {
             let parts = pairs
                 .iter()
                 .flat_map(|(name, value)| [&name[..], &value[..]]);
-            fits(&mut parts.clone().map(<[u8]>::len)).then(|| shrinkage.add(parts))?
+            if pairs.len() > COMPRESSED_FIELDS_MAX || !fits(&mut parts.clone().map(<[u8]>::len)) {
+                let members = pairs.iter().map(|(name, value)| (name.len(), &value[..]));
+                return compressed_members(members, TABLE_ENTRY_BYTES, shrinkage);
+            }
+            shrinkage.add(parts)
         }
         Value::Set(members)
             if members.len() <= PACKED_COUNT_MAX
@@ -177,12 +187,21 @@ fn compressed(value: &Value<'_>, encoded: &[u8], shrinkage: &mut Shrinkage) -> O
         {
             shrinkage.add(members.iter().map(|member| &member[..]))
         }
-        Value::Zset(members) if members.len() <= DENSE_COUNT_MAX => {
-            let mut lens = members.iter().map(|(member, _)| {
+        Value::Zset(members) => {
+            let lens = members.iter().map(|(member, _)| {
                 parse_i64(member).map_or(member.len(), |_| size_of::<i64>()) + size_of::<f64>()
             });
-            let bytes = packed(lens.clone());
-            return fits(&mut lens).then_some((0, bytes));
+            if members.len() <= DENSE_COUNT_MAX && fits(&mut lens.clone()) {
+                return Some((0, packed(lens)));
+            }
+            let members = members
+                .iter()
+                .map(|(member, _)| (size_of::<f64>(), &member[..]));
+            return compressed_members(
+                members,
+                TABLE_ENTRY_BYTES + SKIP_LIST_ENTRY_BYTES,
+                shrinkage,
+            );
         }
         Value::List(elements) => (elements
             .chunks(16)
@@ -201,6 +220,23 @@ fn compressed(value: &Value<'_>, encoded: &[u8], shrinkage: &mut Shrinkage) -> O
         _ => return None,
     };
     Some((shrinking, COMPRESSED_VALUE_BYTES))
+}
+
+/// The same for a table. Each member has some bytes that stay as they are, and a text that is compressed if it is long.
+fn compressed_members<'m>(
+    members: impl Iterator<Item = (usize, &'m [u8])>,
+    entry_bytes: u64,
+    shrinkage: &mut Shrinkage,
+) -> Option<(u64, u64)> {
+    let (mut shrinking, mut others) = (0, 0);
+    for (bytes, text) in members {
+        others += allocated(bytes as u64) + in_eagledb(entry_bytes);
+        match COMPRESSED_STRING_BYTES.contains(&(text.len() as u64)) {
+            true => shrinking += shrinkage.add([text].into_iter()),
+            false => others += text.len() as u64,
+        }
+    }
+    (shrinking > 0).then_some((shrinking, others))
 }
 
 impl Add for Footprint {

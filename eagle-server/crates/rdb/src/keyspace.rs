@@ -1,6 +1,7 @@
 //! Encoding the keys of the keyspace, and storing decoded values. All other modules here know only bytes and plain
 //! values.
 
+use eagle_core::store::ReadScope;
 use std::borrow::Cow;
 use std::ops::Range;
 
@@ -71,15 +72,25 @@ pub fn write_value_for(
             let form = packed_or_table(hash.encoding());
             // Fields that have expired are still included.
             let fields = hash.fields();
-            let lens = fields
-                .clone()
+            let lens = ReadScope::per_item(fields.clone())
                 .map(|field| field.name.len() + field.value.len());
             make_room(out, fields.len(), lens);
-            if fields.clone().any(|field| field.ttl_at.is_some()) {
-                lack = timed_hash::write_for(out, fields, form, format, compression);
-            } else {
-                let pairs = fields.map(|field| (field.name, field.value));
+            if hash.first_expiry().is_none()
+                || ReadScope::per_item(fields.clone()).all(|field| field.ttl_at.is_none())
+            {
+                let pairs = ReadScope::per_item(fields).map(|field| (field.name, field.value));
                 value::write_hash(out, pairs, form, compression);
+            } else if form == HashForm::Table {
+                lack = timed_hash::write_for(
+                    out,
+                    ReadScope::per_item(fields),
+                    form,
+                    format,
+                    compression,
+                );
+            } else {
+                // The fields of this form are sorted, so all must stay.
+                lack = timed_hash::write_for(out, fields, form, format, compression);
             }
         }
         Kind::Set => {
@@ -111,11 +122,10 @@ pub fn write_value_for(
             let zset = view.zset(db, key)?.expect(LOCKED);
             let form = packed_or_table(zset.encoding());
             let members = zset.range(0..u64::MAX, form == HashForm::Table);
-            let lens = zset
-                .iter()
-                .map(|(member, _)| member.len() + size_of::<f64>());
+            let lens =
+                ReadScope::per_item(zset.iter()).map(|(member, _)| member.len() + size_of::<f64>());
             make_room(out, members.len(), lens);
-            value::write_zset(out, members, form, compression);
+            value::write_zset(out, ReadScope::per_item(members), form, compression);
         }
     }
     Ok(lack.or_else(|| format.lack_of(out[start])))

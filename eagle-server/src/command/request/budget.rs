@@ -1,5 +1,6 @@
 //! The limits of a command's [budget](eagle_budget), and the errors beyond them.
 
+use super::context::Context;
 use super::errors::CommandError;
 use crate::node::{Node, Thread};
 use eagle_base::config::Config;
@@ -13,6 +14,9 @@ const BYTES_WITHOUT_MAXMEMORY: u64 = 4 << 30;
 /// / `EXPANDED_SHARE`.
 const EXPANDED_BYTES_MIN: u64 = 16 << 20;
 const EXPANDED_SHARE: u64 = 8;
+
+/// Below this size, [`may_gather`] does not look at the limits.
+const ALWAYS_GATHERED_BYTES: u64 = 64 << 10;
 
 #[inline]
 pub(in crate::command) fn limits(thread: &Thread, config: &Config) -> Limits {
@@ -31,12 +35,26 @@ pub(in crate::command) fn limits(thread: &Thread, config: &Config) -> Limits {
 /// Returns how many bytes of compressed strings one transaction or script may decompress. By default, this limit is lower than the memory
 /// limit of a command. The reason is that the strings stay uncompressed after the command, so other keys must be evicted to make room for
 /// them.
-pub(in crate::command) fn expanded_bytes_max(thread: &Thread, config: &Config) -> u64 {
+fn expanded_bytes_max(thread: &Thread, config: &Config) -> u64 {
     let maxmemory = config.memory.maxmemory;
     if maxmemory == 0 || config.budget.command_max_memory != 0 {
         return u64::MAX;
     }
     free_bytes(&thread.node, config).saturating_add(EXPANDED_BYTES_MIN + maxmemory / EXPANDED_SHARE)
+}
+
+/// Whether a request may hold this many decompressed bytes at once. One that can no longer be refused always may.
+pub(in crate::command) fn may_gather(cx: &Context<'_>, bytes: u64) -> bool {
+    bytes < ALWAYS_GATHERED_BYTES
+        || !cx.may_abort()
+        || bytes <= expanded_bytes_max(cx.thread, &cx.config)
+            && eagle_budget::admits(limits(cx.thread, &cx.config), bytes)
+}
+
+/// Refuses a request that [may not gather](may_gather) its bytes.
+#[cold]
+pub(in crate::command) fn abort_for_memory(cx: &mut Context<'_>) -> CommandError {
+    cx.abort(refusal(Exceeded::Memory))
 }
 
 /// The bytes that are left below `maxmemory`.

@@ -263,15 +263,9 @@ fn call_within_budget(cx: &mut Context<'_>, request: &Request<'_>) -> Outcome {
 /// needed because no key is evicted before the transaction or script ends.
 #[cold]
 fn charge_expansions(cx: &mut Context<'_>) -> Result<(), CommandError> {
-    if !cx.may_abort() {
-        return Ok(());
-    }
-    let bytes = cx.view.expanded_bytes();
-    let fits = bytes <= budget::expanded_bytes_max(cx.thread, &cx.config)
-        && eagle_budget::admits(budget::limits(cx.thread, &cx.config), bytes);
-    match fits {
+    match budget::may_gather(cx, cx.view.expanded_bytes()) {
         true => Ok(()),
-        false => Err(cx.abort(budget::refusal(eagle_budget::Exceeded::Memory))),
+        false => Err(budget::abort_for_memory(cx)),
     }
 }
 

@@ -57,6 +57,16 @@ impl<'a> HashForm<'a> {
         }
     }
 
+    /// The table of a large hash.
+    #[inline]
+    pub(in crate::store) fn members(&self) -> Option<MemberTable> {
+        match self {
+            HashForm::Table(table) => Some(*table),
+            HashForm::Timed(table) => Some(table.members()),
+            HashForm::Packed(_) | HashForm::PackedTimed(_) | HashForm::Flat(_) => None,
+        }
+    }
+
     /// Number of fields, expired ones included.
     pub(in crate::store) fn len(&self, reader: &Reader<'_>) -> u64 {
         match self {
@@ -148,6 +158,7 @@ impl Change<'_, '_> {
         if pairs.is_empty() {
             return Ok(0);
         }
+        self.shrink_members();
         let times = matches!(ttl, FieldTtl::At(_));
         match old {
             Some(HashForm::Flat(fields)) => {
@@ -217,6 +228,7 @@ impl Change<'_, '_> {
             self.remove(place, Contents::Discard)?;
             return Ok(());
         }
+        self.shrink_members();
         let more = fields.iter().copied();
         let all = merged(
             iter::empty(),

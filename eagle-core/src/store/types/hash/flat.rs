@@ -19,7 +19,9 @@ pub(in crate::store) const FIELDS_MAX: u64 = 384;
 
 /// The fields of a table in the format of a packed hash; `None` if the table cannot be made flat. Its slot is locked.
 pub(in crate::store) fn fields_of(reader: &Reader<'_>, table: MemberTable) -> Option<Vec<u8>> {
-    let records = (table.len(reader) <= FIELDS_MAX).then(|| table.records(reader))?;
+    let is_small =
+        table.len(reader) <= FIELDS_MAX && table.plain_len(reader) <= COLLECTION_BYTES_MAX as u64;
+    let records = is_small.then(|| table.records(reader))?;
     pack(
         reader,
         &Vec::from_iter(records.into_iter().map(|record| pair(reader, record))),
@@ -58,13 +60,17 @@ pub(super) fn scan<'a>(
 
 /// About how many bytes a table of these fields takes. The result does not depend on the table's history.
 pub(in crate::store) fn table_bytes<'p>(pairs: impl Iterator<Item = Pair<'p>>) -> u64 {
+    table_bytes_of(pairs.map(|(name, value)| (name.len(), value.len())))
+}
+
+/// The same, from the lengths of the names and values.
+pub(in crate::store) fn table_bytes_of(lens: impl Iterator<Item = (usize, usize)>) -> u64 {
     /// The smallest node, and the share of a field in a node that is not full.
     const NODE_BYTES_MIN: usize = 64;
     const RECORD_BYTES: usize = 12;
-    let field = |(name, value): Pair<'_>| {
-        Pool::size_class(Draft::bytes_for(name.len(), value.len(), false)) + RECORD_BYTES
-    };
-    (HEADER_BYTES + NODE_BYTES_MIN + pairs.map(field).sum::<usize>()) as u64
+    let field =
+        |(name, value)| Pool::size_class(Draft::bytes_for(name, value, false)) + RECORD_BYTES;
+    (HEADER_BYTES + NODE_BYTES_MIN + lens.map(field).sum::<usize>()) as u64
 }
 
 impl Change<'_, '_> {

@@ -4,13 +4,14 @@ use std::cell::Cell;
 
 use super::edit::{HashForm, untimed};
 use super::{flat, timed_table};
-use crate::store::blocks::Reader;
+use crate::store::blocks::{Blob, Reader};
 use crate::store::dash::layout::Record;
 use crate::store::encoding::packed::PackedIter;
 use crate::store::encoding::packed_timed::PackedTimedIter;
 use crate::store::entry::{Encoding, HashField};
-use crate::store::member_table::pair;
+use crate::store::member_table::{MemberTable, pair};
 use crate::store::view::key_ref::{self, KeyRef};
+use crate::sync::scratch::ReadScope;
 use crate::text::same::is_same;
 
 /// A hash as a view sees it. Expired fields read as absent, except where noted.
@@ -52,7 +53,9 @@ impl<'v, 'a> HashRef<'v, 'a> {
     /// Number of fields that have not expired. Looks at each field if some may have expired.
     pub fn live_len(&self) -> u64 {
         if self.may_have_expired() {
-            self.iter().count() as u64
+            let mut count = 0;
+            self.show_names(|_| count += 1);
+            count
         } else {
             self.len()
         }
@@ -129,11 +132,13 @@ impl<'v, 'a> HashRef<'v, 'a> {
 
     /// Whether `field` exists.
     pub fn contains(&self, field: &[u8]) -> bool {
+        let _scope = ReadScope::begin();
         self.get(field).is_some()
     }
 
     /// When `field` expires (Unix milliseconds); `Some(None)` if it does not, `None` if there is no such field.
     pub fn ttl_at(&self, field: &[u8]) -> Option<Option<u64>> {
+        let _scope = ReadScope::begin();
         self.live_ttl(self.find(field)?.1)
     }
 
@@ -145,6 +150,7 @@ impl<'v, 'a> HashRef<'v, 'a> {
 
     /// Whether `field` is still there but has expired.
     pub fn has_expired(&self, field: &[u8]) -> bool {
+        let _scope = ReadScope::begin();
         self.find(field)
             .is_some_and(|(_, ttl_at)| ttl_at.is_some_and(|at| self.at.view.now_ms() > at))
     }
@@ -169,8 +175,26 @@ impl<'v, 'a> HashRef<'v, 'a> {
         })
     }
 
+    /// Shows the names of the fields, in the same order. It decompresses no value of a table.
+    pub fn show_names(&self, mut show: impl FnMut(&[u8])) {
+        let records = self.read(None, |reader, form| Some(form.members()?.records(reader)));
+        let Some(records) = records else {
+            return self.iter().for_each(|(name, _)| show(name));
+        };
+        let (reader, now_ms) = (self.at.view.reader(), self.at.view.now_ms());
+        for record in records {
+            let blob = Blob::of(&reader, record);
+            if blob.ttl_at(&reader, record).is_none_or(|at| now_ms <= at) {
+                show(blob.key(&reader));
+            }
+        }
+    }
+
     /// All fields in the same order, expired ones included.
     pub fn fields(&self) -> FieldIter<'a> {
+        if let Some(members) = self.form.members() {
+            self.at.note_read_of(members, self.len());
+        }
         let table = |reader: &Reader<'a>, records: Vec<Record>| {
             (
                 records.len(),
@@ -221,10 +245,18 @@ impl<'v, 'a> HashRef<'v, 'a> {
         }
         // The table may become flat between any two steps.
         let rest = Cell::new(None);
+        // The values are decompressed within the read, because their dictionary may be removed after it.
+        let fields_at = |reader: &Reader<'a>, table: MemberTable, position| {
+            let (records, next) = table.scan_step(reader, position);
+            (
+                Vec::from_iter(records.into_iter().map(|it| timed_table::field(reader, it))),
+                next,
+            )
+        };
         let step = |position| {
             let (step, found) = self.read(Default::default(), |reader, form| match form {
-                HashForm::Table(table) => (table.scan_step(reader, position), None),
-                HashForm::Timed(table) => (table.members().scan_step(reader, position), None),
+                HashForm::Table(table) => (fields_at(reader, *table, position), None),
+                HashForm::Timed(table) => (fields_at(reader, table.members(), position), None),
                 HashForm::Flat(fields) => (Default::default(), Some((*fields, position))),
                 HashForm::Packed(_) | HashForm::PackedTimed(_) => Default::default(),
             });
@@ -232,9 +264,7 @@ impl<'v, 'a> HashRef<'v, 'a> {
             step
         };
         let reader = self.at.view.reader();
-        let next = key_ref::scan(cursor, count, step, &mut |record| {
-            visit(timed_table::field(&reader, record));
-        });
+        let next = key_ref::scan(cursor, count, step, visit);
         rest.get().map_or(next, |(fields, position)| {
             flat::scan(&reader, fields, (position, count), |pair| {
                 visit(untimed(pair))
@@ -288,6 +318,9 @@ impl<'a> FieldFinder<'_, 'a> {
 
     /// Like [`HashRef::ttl_at`].
     pub fn ttl_at(&mut self, field: &[u8]) -> Option<Option<u64>> {
+        if self.rest.is_none() {
+            return self.hash.ttl_at(field);
+        }
         let (_, ttl_at) = self.find(field)?;
         self.hash.live_ttl(ttl_at)
     }

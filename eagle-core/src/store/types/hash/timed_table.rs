@@ -13,15 +13,15 @@
 //! Readers without a lock look at the table alone. The tree is changed first, by logged stores that only holders of the
 //! lock see; the store in the table (or of the expiry word) is the publish.
 
-use crate::store::blocks::{Blob, Draft, PoolWriter, Reader, has_ttl};
+use crate::store::blocks::{Blob, PoolWriter, Reader, has_ttl};
 use crate::store::btree::{Build, LeafEntry, Tree};
 use crate::store::dash::layout::{NodeRef, Record};
 use crate::store::dash::table::{self, Found};
 use crate::store::dash::{Words, WordsMut};
-use crate::store::entry::{Encoding, FieldTtl, HashField, TypeCode};
+use crate::store::entry::{FieldTtl, HashField};
 use crate::store::error::StoreError;
 use crate::store::field_index::{DUE_AT, Dues, move_due, noted_due};
-use crate::store::member_table::{MemberTable, write};
+use crate::store::member_table::{MemberTable, copy, write_field, write_form};
 
 /// Bytes of the header.
 pub(in crate::store) const TIMED_HEADER_BYTES: usize = 48;
@@ -31,7 +31,7 @@ pub(in crate::store) fn field<'a>(reader: &Reader<'a>, record: Record) -> HashFi
     let blob = Blob::of(reader, record);
     HashField {
         name: blob.key(reader),
-        value: blob.value(reader),
+        value: blob.field_value(reader),
         ttl_at: blob.ttl_at(reader, record),
     }
 }
@@ -104,14 +104,29 @@ impl TimedTable {
         writer: &mut PoolWriter<'_, '_>,
         fields: impl ExactSizeIterator<Item = HashField<'p>>,
     ) -> Result<TimedTable, StoreError> {
+        TimedTable::build_by(writer, fields, |writer, field| {
+            let record = write_field(writer, (field.name, field.value), field.ttl_at)?;
+            Ok((field.name, field.ttl_at, record))
+        })
+    }
+
+    /// `write` makes the blob of a field, and returns its name, its expiry and its record.
+    fn build_by<'p, T>(
+        writer: &mut PoolWriter<'_, '_>,
+        fields: impl ExactSizeIterator<Item = T>,
+        write: impl Fn(
+            &mut PoolWriter<'_, '_>,
+            T,
+        ) -> Result<(&'p [u8], Option<u64>, Record), StoreError>,
+    ) -> Result<TimedTable, StoreError> {
         let len = fields.len() as u64;
         let mut records = Vec::with_capacity(fields.len());
         let mut dues = Vec::new();
         for field in fields {
-            let record = write_field(writer, field.name, field.value, field.ttl_at)?;
-            records.push((writer.hasher.hash(field.name), record));
-            if let Some(at) = field.ttl_at {
-                dues.push((at, field.name, record.blob()));
+            let (name, ttl_at, record) = write(writer, field)?;
+            records.push((writer.hasher.hash(name), record));
+            if let Some(at) = ttl_at {
+                dues.push((at, name, record.blob()));
             }
         }
         dues.sort_unstable();
@@ -146,13 +161,25 @@ impl TimedTable {
     ) -> Result<TimedTable, StoreError> {
         let reader = writer.reader();
         let records = self.members().records(&reader).into_iter();
-        TimedTable::build(writer, records.map(|record| field(&reader, record)))
+        TimedTable::build_by(writer, records, |writer, record| {
+            let blob = Blob::of(&reader, record);
+            Ok((
+                blob.key(&reader),
+                blob.ttl_at(&reader, record),
+                copy(writer, record)?,
+            ))
+        })
     }
 
-    fn lookup<'a>(self, reader: &Reader<'a>, name: &[u8]) -> Option<(Found, HashField<'a>)> {
-        let hash = reader.hasher.hash(name);
-        let found = self.members().find(reader, hash, name)?;
-        Some((found, field(reader, found.record)))
+    /// The record of a field, and when the field expires.
+    fn lookup(self, reader: &Reader<'_>, name: &[u8]) -> Option<(Found, Option<u64>)> {
+        let found = self
+            .members()
+            .find(reader, reader.hasher.hash(name), name)?;
+        Some((
+            found,
+            Blob::of(reader, found.record).ttl_at(reader, found.record),
+        ))
     }
 
     /// A field, expired or not.
@@ -162,7 +189,8 @@ impl TimedTable {
         reader: &Reader<'a>,
         name: &[u8],
     ) -> Option<HashField<'a>> {
-        self.lookup(reader, name).map(|(_, field)| field)
+        self.lookup(reader, name)
+            .map(|(found, _)| field(reader, found.record))
     }
 
     /// Sets the value of a field, which is added if absent; whether it is new.
@@ -175,13 +203,13 @@ impl TimedTable {
     ) -> Result<bool, StoreError> {
         let reader = writer.reader();
         let old = self.lookup(&reader, name);
-        let old_at = old.and_then(|(_, field)| field.ttl_at);
+        let old_at = old.and_then(|(_, ttl_at)| ttl_at);
         let ttl_at = match ttl {
             FieldTtl::Clear => None,
             FieldTtl::Keep => old_at,
             FieldTtl::At(at) => Some(at),
         };
-        let record = write_field(writer, name, value, ttl_at)?;
+        let record = write_field(writer, (name, value), ttl_at)?;
         let due = ttl_at.map(|at| (at, record.blob()));
         move_due(self.dues(), writer, name, old_at, due)?;
         match old {
@@ -206,22 +234,23 @@ impl TimedTable {
         ttl_at: Option<u64>,
     ) -> Result<(), StoreError> {
         let reader = writer.reader();
-        let Some((found, old)) = self.lookup(&reader, name) else {
+        let Some((found, old_at)) = self.lookup(&reader, name) else {
             return Ok(());
         };
-        if old.ttl_at == ttl_at {
+        if old_at == ttl_at {
             return Ok(());
         }
         let blob = Blob::of(&reader, found.record);
         let Some(word) = blob.ttl_word() else {
-            let record = write_field(writer, name, old.value, ttl_at)?;
+            let (value, compressed) = (blob.value(&reader), blob.compressed_string(&reader));
+            let record = write_form(writer, (name, value), ttl_at, compressed.map(|it| it.0))?;
             let due = ttl_at.map(|at| (at, record.blob()));
-            move_due(self.dues(), writer, name, old.ttl_at, due)?;
+            move_due(self.dues(), writer, name, old_at, due)?;
             table::replace(writer, &found, record)?;
             return writer.free(found.record.blob());
         };
         let due = ttl_at.map(|at| (at, found.record.blob()));
-        move_due(self.dues(), writer, name, old.ttl_at, due)?;
+        move_due(self.dues(), writer, name, old_at, due)?;
         match ttl_at {
             Some(at) if has_ttl(found.record) => writer.publish(word, at),
             _ => {
@@ -244,36 +273,15 @@ impl TimedTable {
         name: &[u8],
     ) -> Result<Gone, StoreError> {
         let reader = writer.reader();
-        let Some((found, old)) = self.lookup(&reader, name) else {
+        let Some((found, old_at)) = self.lookup(&reader, name) else {
             return Ok(Gone::Absent);
         };
         if self.members().len(&reader) == 1 {
             return Ok(Gone::Last);
         }
-        move_due(self.dues(), writer, name, old.ttl_at, None)?;
+        move_due(self.dues(), writer, name, old_at, None)?;
         let hash = writer.hasher.hash(name);
         self.members().remove(writer, hash, &found)?;
         Ok(Gone::Removed)
     }
-}
-
-/// Writes the blob of a field.
-fn write_field(
-    writer: &mut PoolWriter<'_, '_>,
-    name: &[u8],
-    value: &[u8],
-    ttl_at: Option<u64>,
-) -> Result<Record, StoreError> {
-    if ttl_at.is_none() {
-        return write(writer, name, value);
-    }
-    let draft = Draft {
-        code: TypeCode::String,
-        encoding: Encoding::Raw,
-        clock: 0,
-        ttl_at,
-        key: name,
-        value,
-    };
-    draft.write(writer)
 }

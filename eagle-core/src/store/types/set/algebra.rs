@@ -71,7 +71,7 @@ impl<'v, 'a> Operand<'v, 'a> {
             .iter()
             .map(Text::canonical)
             .filter(|member| !seen.contains(member));
-        let unseen = Vec::from_iter(unseen.map(|member| member.to_vec()));
+        let unseen = Vec::from_iter(unseen.map(|member| member.to_cow().into_owned()));
         drop(scope);
         for member in unseen {
             let member = Text::Bytes(scratch::copy(self.view.reader().guard, &member)).canonical();

@@ -1,9 +1,10 @@
 //! Checks large strings: their directory and chunks.
 
-use super::large::{CHUNK_BYTES, LARGE_STRING_BYTES_MIN, Large, chunks};
+use super::large::{CHUNK_BYTES, LARGE_STRING_BYTES_MIN, Large, block_of, chunks, compressed_at};
 use crate::pmem::Offset;
 use crate::store::checker::Checker;
 use crate::store::dash::Words;
+use crate::store::root::VERSION_MEMBERS;
 use crate::store::trash::HEADER_BYTES;
 
 impl Checker<'_> {
@@ -29,8 +30,21 @@ impl Checker<'_> {
         let count = count.min(self.pool.usable_size(Offset::from_raw(directory)) as u64 / 8);
         for number in cursor..count {
             let chunk = self.reader.load(directory + 8 * number);
-            if chunk != 0 {
-                self.reach(chunk, CHUNK_BYTES.min(len - number * CHUNK_BYTES));
+            let used = CHUNK_BYTES.min(len - number * CHUNK_BYTES);
+            match compressed_at(&self.reader, chunk) {
+                None if chunk == 0 => {}
+                None => _ = self.reach(chunk, used),
+                Some(stored) => {
+                    let at = block_of(chunk);
+                    self.reach(at, stored.0.len() as u64);
+                    self.needs_layout(VERSION_MEMBERS, at);
+                    if self.compressed_chunk(at, stored, whole) && stored.len() != used {
+                        self.fault(format!(
+                            "chunk {at:#x} has {} bytes, not {used}",
+                            stored.len()
+                        ));
+                    }
+                }
             }
         }
         true

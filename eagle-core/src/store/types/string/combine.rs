@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
-use super::large::{CHUNK_BYTES, Large, chunks};
+use super::large::{CHUNK_BYTES, Large, chunks, write_chunk};
 use crate::bits::bitmap;
 use crate::store::change::{Change, Place};
-use crate::store::encoding::compressed::PLAIN_BYTES_MAX;
+use crate::store::encoding::compressed::{Content, PLAIN_BYTES_MAX};
 use crate::store::entry::{Encoding, Ttl, TypeCode};
 use crate::store::error::StoreError;
 
@@ -25,6 +25,14 @@ impl Change<'_, '_> {
         ttl: Ttl,
         make: MakeRange<'_>,
     ) -> Result<(), StoreError> {
+        // The sources may be compressed, and the result then many times their size.
+        let compression = &self.keyspace.compression;
+        let lacks_room = compression.takes(Content::StringChunk)
+            && compression.is_spent_with(len)
+            && self.keyspace.may_have_compressed_members();
+        if lacks_room || self.compressing(Content::StringChunk, true).is_some() {
+            self.writer.shrinker = Some(self.keyspace);
+        }
         let mut directory = Vec::with_capacity(chunks(len) as usize);
         let mut made = Vec::with_capacity(len.min(RANGE_BYTES) as usize);
         for start in (0..len).step_by(RANGE_BYTES as usize) {
@@ -34,11 +42,7 @@ impl Change<'_, '_> {
             made.resize((range.end - range.start) as usize, 0);
             for content in made.chunks(CHUNK_BYTES as usize) {
                 directory.push(match bitmap::first_other(content, 0).is_some() {
-                    true => {
-                        let chunk = self.writer.alloc(content.len().next_multiple_of(8))?;
-                        self.writer.fill(chunk, content);
-                        chunk
-                    }
+                    true => write_chunk(&mut self.writer, content, content.len() as u64)?,
                     false => 0,
                 });
             }

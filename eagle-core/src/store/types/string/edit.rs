@@ -12,13 +12,17 @@
 use smallvec::SmallVec;
 use std::ops::Range;
 
-use super::large::{CHUNK_BYTES, LARGE_STRING_BYTES_MIN, Large, chunks};
+use super::large::{
+    CHUNK_BYTES, LARGE_STRING_BYTES_MIN, Large, block_of, chunks, compressed_at, write_chunk,
+};
 use super::{StringForm, StringShape};
 use crate::store::blocks::PoolWriter;
 use crate::store::change::{Change, Place};
 use crate::store::dash::{Words, WordsMut};
+use crate::store::encoding::compressed::Content;
 use crate::store::entry::{Encoding, Ttl, TypeCode};
 use crate::store::error::StoreError;
+use crate::sync::scratch::ReadScope;
 
 /// Bytes in use that are overwritten in place, at most.
 const IN_PLACE_MAX: u64 = CHUNK_BYTES / 2;
@@ -37,6 +41,12 @@ impl Change<'_, '_> {
             Some(here) => (StringShape::read(&reader, &here.blob)?, Ttl::Keep),
             None => (StringShape::EMPTY, Ttl::Clear),
         };
+        if self.compressing(Content::StringChunk, false).is_some()
+            || self.keyspace.compresses_loaded()
+            || self.keeps_compressed(Content::StringChunk)
+        {
+            self.writer.shrinker = Some(self.keyspace);
+        }
         let mut digits = itoa::Buffer::new();
         let plain;
         let old = match old {
@@ -80,7 +90,7 @@ fn within(range: &Range<u64>, number: u64) -> Range<u64> {
 }
 
 /// Writes a large string of `len` bytes: `old`, zeros, and over them `bytes` at a position.
-fn split(
+pub(super) fn split(
     writer: &mut PoolWriter<'_, '_>,
     old: &[u8],
     len: u64,
@@ -110,7 +120,7 @@ fn split(
         content.resize(CHUNK_BYTES.min(len - first) as usize, 0);
         overlay(&mut content, patched, first, at, bytes);
         if content.iter().any(|byte| *byte != 0) {
-            *word = fresh_chunk(writer, &content, content.len() as u64)?;
+            *word = write_chunk(writer, &content, content.len() as u64)?;
         }
     }
     Large::write(writer, len, &directory)
@@ -123,16 +133,6 @@ fn overlay(content: &mut [u8], patched: Range<u64>, first: u64, at: u64, bytes: 
         let part = &bytes[from..from + (patched.end - patched.start) as usize];
         content[patched.start as usize..patched.end as usize].copy_from_slice(part);
     }
-}
-
-fn fresh_chunk(
-    writer: &mut PoolWriter<'_, '_>,
-    content: &[u8],
-    capacity: u64,
-) -> Result<u64, StoreError> {
-    let chunk = writer.alloc(capacity.next_multiple_of(8) as usize)?;
-    writer.fill(chunk, content);
-    Ok(chunk)
 }
 
 /// A visible store, which waits until all hidden ones are done.
@@ -249,25 +249,40 @@ impl<'b> Patch<'b> {
             if part.iter().any(|byte| *byte != 0) {
                 let mut content = vec![0; new_used as usize];
                 content[patched.start as usize..patched.end as usize].copy_from_slice(part);
-                let fresh = fresh_chunk(writer, &content, CHUNK_BYTES)?;
+                let fresh = write_chunk(writer, &content, CHUNK_BYTES)?;
                 self.set_chunk(writer, number, fresh, used > 0)?;
             }
             return Ok(());
         }
         let overwritten = patched.end.min(used).saturating_sub(patched.start);
-        if overwritten > IN_PLACE_MAX || new_used > writer.block_bytes(chunk) {
+        let (reader, block) = (writer.reader(), block_of(chunk));
+        let compressed = compressed_at(&reader, chunk);
+        if compressed.is_some() && part.is_empty() && new_used == used {
+            return Ok(());
+        }
+        if compressed.is_some()
+            || overwritten > IN_PLACE_MAX
+            || new_used > writer.block_bytes(chunk)
+        {
             let capacity = match new_used > used {
                 true => CHUNK_BYTES.min(2 * new_used),
+                false if compressed.is_some() => used,
                 false => CHUNK_BYTES.min(writer.block_bytes(chunk)),
             };
-            let mut content = vec![0; new_used as usize];
-            content[..used as usize].copy_from_slice(writer.reader().bytes(chunk, used as usize));
+            let (mut content, _scope) = (vec![0; new_used as usize], ReadScope::begin());
+            content[..used as usize].copy_from_slice(match compressed {
+                Some(old) => reader.expanded(old),
+                None => reader.bytes(chunk, used as usize),
+            });
             if !part.is_empty() {
                 content[patched.start as usize..patched.end as usize].copy_from_slice(part);
             }
-            let fresh = fresh_chunk(writer, &content, capacity)?;
+            let fresh = write_chunk(writer, &content, capacity)?;
+            if compressed.is_some() && fresh == block_of(fresh) {
+                writer.state.expanded_bytes += used;
+            }
             self.set_chunk(writer, number, fresh, true)?;
-            self.gone.push(chunk);
+            self.gone.push(block);
             return Ok(());
         }
         let (visible, spare) = part.split_at(overwritten as usize);

@@ -4,7 +4,7 @@ use super::StringShape;
 use super::large::{self, Large, chunks};
 use crate::store::blocks::Blob;
 use crate::store::checker::Checker;
-use crate::store::dash::Words;
+use crate::store::dash::{Words, WordsMut};
 use crate::store::entry::{Encoding, Kind, TypeCode, ValueType};
 use crate::store::mover::{BLOCKS_MAX, Mover, Step};
 use crate::store::types::Type;
@@ -66,7 +66,12 @@ fn defragment(view: &mut View<'_>, mover: &mut Mover<'_>, step: Step<'_>) -> Opt
         let word_at = directory + 8 * number;
         let chunk = view.reader().load(word_at);
         if chunk != 0 {
-            mover.look(view, chunk, |change| change.move_named_by(word_at));
+            let block = large::block_of(chunk);
+            mover.look(view, block, |change| {
+                let at = change.copied_block(block)?;
+                change.writer.publish(word_at, chunk - block + at)?;
+                change.writer.free(block)
+            });
         }
     }
     (end < count).then_some(end)

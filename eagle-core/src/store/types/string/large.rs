@@ -3,12 +3,12 @@
 //! ```text
 //!   entry blob   encoding 6: byte offset of the header
 //!   header 32 B  { length, byte offset of the directory, trash link, trash cursor }
-//!   directory    words: byte offset of each chunk, or 0 for a chunk of zeros
+//!   directory    words: byte offset of each chunk, or 0 for a chunk of zeros. The top 16 bits are the length of a compressed chunk
 //!   chunk        bytes i * 16384 .. of the string
 //! ```
 //!
 //! A string gets this form by the first change of a part of it, once it is long enough; SET keeps making one blob, which
-//! is read without copying. It never goes back, and its length never falls.
+//! is read without copying. Compression gives it this form too, if it is too long for one piece. It never goes back, and its length never falls.
 //!
 //! Invariants: every directory word below `length / 16384`, rounded up, is good; the bytes of a chunk up to the string's
 //! length are good. What lies behind (words of the directory, bytes of the last chunk) may be anything. All chunks but
@@ -24,10 +24,13 @@
 
 use std::ops::Range;
 
+use crate::pmem::Pool;
 use crate::store::blocks::{Blob, PoolWriter, Reader};
 use crate::store::dash::{Words, WordsMut};
+use crate::store::encoding::compressed::{Compressed, Content};
 use crate::store::error::StoreError;
 use crate::store::trash::HEADER_BYTES;
+use crate::sync::scratch::ReadScope;
 
 /// Bytes of a chunk.
 pub(in crate::store) const CHUNK_BYTES: u64 = if cfg!(test) { 64 } else { 16 << 10 };
@@ -52,6 +55,53 @@ pub(in crate::store) const CHUNK_BYTES: u64 = if cfg!(test) { 64 } else { 16 << 
 /// copy. Below 8 KiB a change saves one microsecond or so, which a few reads lose again, and the form's own blocks weigh in;
 /// from there on it saves several, and more with the size.
 pub const LARGE_STRING_BYTES_MIN: u64 = if cfg!(test) { 96 } else { 8 << 10 };
+
+/// A directory word has the offset in so many bits.
+const OFFSET_BITS: u32 = 48;
+
+/// The block of a directory word.
+pub(super) fn block_of(word: u64) -> u64 {
+    word & ((1 << OFFSET_BITS) - 1)
+}
+
+/// The chunk of a directory word, if it is compressed.
+#[inline]
+pub(super) fn compressed_at<'a>(reader: &Reader<'a>, word: u64) -> Option<Compressed<'a>> {
+    is_compressed(word)
+        .then(|| Compressed(reader.bytes(block_of(word), (word >> OFFSET_BITS) as usize)))
+}
+
+#[inline]
+pub(super) fn is_compressed(word: u64) -> bool {
+    word >> OFFSET_BITS != 0
+}
+
+/// Writes a compressed chunk, and returns its directory word.
+pub(super) fn write_compressed(
+    writer: &mut PoolWriter<'_, '_>,
+    chunk: &[u8],
+) -> Result<u64, StoreError> {
+    let at = writer.alloc(chunk.len())?;
+    writer.fill(at, chunk);
+    Ok(at | (chunk.len() as u64) << OFFSET_BITS)
+}
+
+/// Writes a fresh chunk with room for `capacity` bytes, and returns its directory word. If it has no room to grow, it is compressed if the
+/// writer wants that.
+pub(super) fn write_chunk(
+    writer: &mut PoolWriter<'_, '_>,
+    content: &[u8],
+    capacity: u64,
+) -> Result<u64, StoreError> {
+    if content.len() as u64 == capacity
+        && let Some(chunk) = writer.shrunk(content, Content::StringChunk, 0)
+    {
+        return write_compressed(writer, &chunk);
+    }
+    let at = writer.alloc(capacity.next_multiple_of(8) as usize)?;
+    writer.fill(at, content);
+    Ok(at)
+}
 
 /// Chunks freed in one step.
 const FREED_MAX: u64 = 256;
@@ -105,21 +155,22 @@ impl Large {
         words.load(self.directory_at())
     }
 
-    /// Byte offset of a chunk that the string reaches; 0 for one of zeros.
+    /// The directory word of a chunk that the string reaches: its byte offset unless it is compressed, and 0 for one of zeros.
     pub(in crate::store) fn chunk<W: Words>(self, words: &W, number: u64) -> u64 {
         words.load(self.directory(words) + 8 * number)
     }
 
-    /// The byte at a position, which may be beyond the end: zero then. Needs no lock.
-    pub(in crate::store) fn byte<W: Words>(self, words: &W, at: u64) -> u8 {
+    /// The byte at a position, which may be beyond the end: zero then. Needs no lock. `None` if its chunk is compressed.
+    pub(in crate::store) fn byte<W: Words>(self, words: &W, at: u64) -> Option<u8> {
         if at >= self.len(words) {
-            return 0;
+            return Some(0);
         }
         match self.chunk(words, at / CHUNK_BYTES) {
-            0 => 0,
+            0 => Some(0),
+            word if is_compressed(word) => None,
             chunk => {
                 let at = chunk + at % CHUNK_BYTES;
-                words.load(at & !7).to_le_bytes()[(at & 7) as usize]
+                Some(words.load(at & !7).to_le_bytes()[(at & 7) as usize])
             }
         }
     }
@@ -138,6 +189,12 @@ impl Large {
             let end = CHUNK_BYTES.min(range.end - number * CHUNK_BYTES);
             match self.chunk(reader, number) {
                 0 => visit(Piece::Zeros((end - start) as usize)),
+                word if let Some(chunk) = compressed_at(reader, word) => {
+                    let _scope = ReadScope::begin();
+                    visit(Piece::Bytes(
+                        &reader.expanded(chunk)[start as usize..end as usize],
+                    ));
+                }
                 chunk => bytes_of(reader, chunk + start..chunk + end, visit),
             }
             at = number * CHUNK_BYTES + end;
@@ -156,6 +213,7 @@ impl Large {
         }
         let at = match self.chunk(reader, range.start / CHUNK_BYTES) {
             0 => return Some(&ZEROS[..len as usize]),
+            word if is_compressed(word) => return None,
             chunk => chunk + start,
         };
         let is_settled = reader.pending.within(at..at + len).is_none();
@@ -175,8 +233,21 @@ impl Large {
     /// Bytes that the string takes besides its entry.
     pub(in crate::store) fn bytes(self, reader: &Reader<'_>) -> u64 {
         let (count, directory) = (chunks(self.len(reader)), self.directory(reader));
-        let present = (0..count).filter(|number| reader.load(directory + 8 * number) != 0);
-        HEADER_BYTES as u64 + 8 * count + CHUNK_BYTES * present.count() as u64
+        let bytes = |number| match reader.load(directory + 8 * number) {
+            0 => 0,
+            word if is_compressed(word) => Pool::size_class((word >> OFFSET_BITS) as usize) as u64,
+            _ => CHUNK_BYTES,
+        };
+        HEADER_BYTES as u64 + 8 * count + (0..count).map(bytes).sum::<u64>()
+    }
+
+    /// The bytes of the chunks that are not zeros, when they are plain.
+    pub(in crate::store) fn plain_bytes(self, reader: &Reader<'_>) -> u64 {
+        let len = self.len(reader);
+        let present = (0..chunks(len)).filter(|number| self.chunk(reader, *number) != 0);
+        present
+            .map(|number| CHUNK_BYTES.min(len - number * CHUNK_BYTES))
+            .sum()
     }
 
     /// A string with the same bytes.
@@ -191,6 +262,9 @@ impl Large {
             let used = CHUNK_BYTES.min(len - number * CHUNK_BYTES);
             directory.push(match self.chunk(&reader, number) {
                 0 => 0,
+                word if let Some(chunk) = compressed_at(&reader, word) => {
+                    write_compressed(writer, chunk.0)?
+                }
                 chunk => {
                     let copy = writer.alloc(used.next_multiple_of(8) as usize)?;
                     let mut at = copy;
@@ -232,7 +306,7 @@ pub(in crate::store) fn discard(
     for number in cursor..end {
         let chunk = large.chunk(writer, number);
         if chunk != 0 {
-            writer.free(chunk)?;
+            writer.free(block_of(chunk))?;
             *freed += 1;
         }
     }

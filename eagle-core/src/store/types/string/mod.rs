@@ -5,6 +5,7 @@
 //! which SETBIT, SETRANGE and APPEND cost what they touch.
 
 mod check;
+pub(in crate::store) mod chunks;
 mod combine;
 mod compressed;
 pub(in crate::store) mod edit;
@@ -19,7 +20,7 @@ pub(in crate::store) mod view;
 use crate::store::blocks::{Blob, Reader};
 use crate::store::change::{Change, Place};
 use crate::store::dash::WordsMut;
-use crate::store::encoding::compressed::Compressed;
+use crate::store::encoding::compressed::{Compressed, PLAIN_BYTES_MAX};
 use crate::store::entry::{Encoding, StringForm, Text, Ttl, TypeCode};
 use crate::store::error::StoreError;
 use crate::store::keyspace::Keyspace;
@@ -94,6 +95,9 @@ impl Change<'_, '_> {
             StringForm::Auto | StringForm::Plain if value.len() <= EMBSTR_MAX => Encoding::Embstr,
             StringForm::Auto | StringForm::Plain | StringForm::Raw => Encoding::Raw,
         };
+        if value.len() > PLAIN_BYTES_MAX && self.put_in_compressed_chunks(place, value, ttl)? {
+            return Ok(());
+        }
         let stored;
         let (encoding, value) = if (self.compresses
             || !self.keyspace.compression.is(AtOnce::Nothing))

@@ -162,6 +162,9 @@ impl<'a> View<'a> {
         let _lock = self.hold(self.slot_of(key));
         let reader = &self.reader();
         let shape = self.held_shape(db, key)?;
+        if let Some(StringShape::Large(large)) = shape {
+            self.note_read_of_chunks(db, key, large);
+        }
         Ok(shape.map(|shape| read(&StringRead::new(self.keyspace(), reader, shape))))
     }
 
@@ -205,7 +208,7 @@ impl<'a> View<'a> {
                     let at = usize::try_from(at).unwrap_or(usize::MAX);
                     Some(bytes.get(at).copied().unwrap_or(0))
                 }
-                StringShape::Large(large) => Some(large.byte(reader, at)),
+                StringShape::Large(large) => large.byte(reader, at),
                 StringShape::Compressed(_) => None,
             }))
         });

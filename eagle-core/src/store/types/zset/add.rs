@@ -179,6 +179,7 @@ impl Change<'_, '_> {
         members: &[Scored<'_>],
         rule: AddRule,
     ) -> Result<Added, StoreError> {
+        self.shrink_members();
         let mut done = Added::default();
         let mut hashes = [Hash::from_raw(0); PREFETCH_MAX];
         for (index, &(name, score)) in members.iter().enumerate() {

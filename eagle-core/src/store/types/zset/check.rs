@@ -1,5 +1,6 @@
 //! Checks large sorted sets: their members, and the tree of their order.
 
+use std::borrow::Cow;
 use std::collections::HashSet;
 
 use super::dense;
@@ -66,12 +67,15 @@ impl Checker<'_> {
                 "sorted set {header:#x}: {len} members noted, {found} found"
             ));
         }
-        let place = |entry: &LeafEntry| {
-            let member = Member::read(&reader, entry.b);
-            (entry.a, member.name(&reader))
+        let name = |entry: &LeafEntry| {
+            let blob = Blob::read(&reader, entry.b);
+            let plain = blob
+                .compressed_name(&reader)
+                .and_then(|name| reader.try_expand(name));
+            plain.map_or(Cow::Borrowed(blob.key(&reader)), Cow::Owned)
         };
         let score = |entry: &LeafEntry| Member::read(&reader, entry.b).score(&reader);
-        if !entries.is_sorted_by(|a, b| place(a) < place(b))
+        if !entries.is_sorted_by(|a, b| a.a < b.a || a.a == b.a && name(a) < name(b))
             || entries
                 .iter()
                 .any(|entry| entry.a != order_key(score(entry)))

@@ -16,7 +16,11 @@ use crate::store::encoding::packed_zset::{self, PackedZset, Scored};
 use crate::store::entry::{Encoding, Ttl, TypeCode};
 use crate::store::error::StoreError;
 use crate::store::keyspace::compression::DictionarySet;
+use crate::store::member_table::MemberTable;
 use crate::store::root::VERSION_COLLECTIONS;
+
+/// A member that is a number is packed into less than half of its digits.
+const NAMES_BYTES_MAX: usize = 3 * COLLECTION_BYTES_MAX;
 
 pub(in crate::store) const MEMBERS_MAX: u64 = 1024;
 
@@ -57,8 +61,6 @@ pub(super) fn can_hold(len: usize, packed_bytes: usize) -> bool {
 
 /// Packs members, which are distinct and in order, if the dense form can hold them.
 pub(super) fn pack(members: &[Scored<'_>]) -> Option<Vec<u8>> {
-    /// A member that is a number is packed into less than half of its digits.
-    const NAMES_BYTES_MAX: usize = 3 * COLLECTION_BYTES_MAX;
     if !can_hold(members.len(), 0)
         || !members.iter().all(|(_, score)| can_keep(*score))
         || members.iter().map(|(name, _)| name.len()).sum::<usize>() > NAMES_BYTES_MAX
@@ -73,7 +75,10 @@ pub(super) fn pack(members: &[Scored<'_>]) -> Option<Vec<u8>> {
 /// The packed members of the large sorted set in `blob`, if the dense form can hold them. Its slot is locked.
 pub(in crate::store) fn pack_large(reader: &Reader<'_>, blob: &Blob) -> Option<Vec<u8>> {
     match ZsetForm::read(reader, blob) {
-        Ok(ZsetForm::Sorted(sorted)) if sorted.len(reader) <= MEMBERS_MAX => {
+        Ok(ZsetForm::Sorted(sorted))
+            if sorted.len(reader) <= MEMBERS_MAX
+                && MemberTable::at(sorted.header).plain_len(reader) <= NAMES_BYTES_MAX as u64 =>
+        {
             pack(&sorted.members(reader))
         }
         _ => None,

@@ -147,6 +147,7 @@ impl Change<'_, '_> {
                 self.writer.state.expanded_bytes +=
                     dense::large_bytes(&self.writer.reader(), &here.blob);
             }
+            self.shrink_members();
             let sorted = Sorted::of(&mut self.writer, members)?;
             value.extend_from_slice(&sorted.header.to_le_bytes());
             Encoding::Skiplist
@@ -244,7 +245,7 @@ impl Change<'_, '_> {
                         done.key_gone = true;
                         return Ok(done);
                     }
-                    let at = sorted.place(&reader, member.scored(&reader));
+                    let at = sorted.place_of(&reader, member);
                     sorted.remove(&mut self.writer, (found, member), &at)?;
                 }
                 if done.count > 0 {
@@ -324,7 +325,6 @@ impl Change<'_, '_> {
         let source = Sorted {
             header: blob.value_word(&reader),
         };
-        let copy = Sorted::of(&mut self.writer, &source.members(&reader))?;
-        Ok(copy.header)
+        Ok(source.duplicate(&mut self.writer)?.header)
     }
 }

@@ -3,12 +3,10 @@
 use super::edit::ZsetForm;
 use super::sorted::{Member, Sorted};
 use crate::store::blocks::{Blob, PoolWriter, Reader};
-use crate::store::btree;
 use crate::store::change::Change;
 use crate::store::checker::Checker;
 use crate::store::dash::Words;
 use crate::store::dash::layout::Record;
-use crate::store::encoding::score::order_key;
 use crate::store::entry::{Kind, TypeCode, ValueType};
 use crate::store::error::StoreError;
 use crate::store::member_table::MemberTable;
@@ -90,14 +88,8 @@ impl Change<'_, '_> {
     /// Moves a member of a large sorted set.
     fn move_ranked(&mut self, set: Sorted, record: Record) -> Result<(), StoreError> {
         self.move_blob(set.header, record, None, |change, _, at| {
-            let reader = change.writer.reader();
-            let (name, score) = Member::read(&reader, record.blob()).scored(&reader);
-            let place = set.place(&reader, (name, score));
-            let entry = btree::LeafEntry {
-                a: order_key(score),
-                b: at,
-            };
-            set.tree().replace(&mut change.writer, &place, entry)
+            let member = Member::read(&change.writer.reader(), record.blob());
+            set.relink(&mut change.writer, member, at)
         })
     }
 }

@@ -8,7 +8,7 @@ use super::edit::{RemovedMembers, ZsetForm};
 use super::ordered::Ordered;
 use super::range::{LexBound, LexRange, ScoreRange};
 use super::sorted::Member;
-use crate::store::blocks::Reader;
+use crate::store::blocks::{Blob, Reader};
 use crate::store::dash::hash::{Hash, POSITION_BITS};
 use crate::store::dash::walk;
 use crate::store::encoding::PackedIf;
@@ -17,6 +17,7 @@ use crate::store::encoding::packed_zset::{PackedZsetIter, Scored};
 use crate::store::encoding::score::order_key;
 use crate::store::entry::{Encoding, Text, Ttl};
 use crate::store::error::StoreError;
+use crate::store::member_table::MemberTable;
 use crate::store::view::View;
 use crate::store::view::key_ref::KeyRef;
 
@@ -202,6 +203,23 @@ impl<'a> ZsetRef<'_, 'a> {
         !matches!(self.form, ZsetForm::Sorted(_))
     }
 
+    /// About how many bytes `count` members take while they are read, because they are stored compressed.
+    pub fn expanded_bytes(&self, count: u64) -> u64 {
+        const SAMPLES: usize = 16;
+        let (reader, ZsetForm::Sorted(sorted)) = self.locked() else {
+            return 0;
+        };
+        if !self.at.view.keyspace().may_have_compressed_members() {
+            return 0;
+        }
+        let held = |blob: &Blob, _| {
+            blob.compressed_name(&reader)
+                .map_or(0, |it| it.0.len() + it.len() as usize)
+        };
+        MemberTable::at(sorted.header).sum(&reader, SAMPLES, held) / sorted.len(&reader).max(1)
+            * count
+    }
+
     /// The rank of `member`.
     pub fn rank(&self, member: &[u8]) -> Option<u64> {
         let (reader, form) = self.locked();
@@ -259,7 +277,7 @@ impl<'a> ZsetRef<'_, 'a> {
             ZsetForm::Sorted(sorted) => {
                 let rank = |before: &dyn Fn(&[u8]) -> bool| {
                     let cursor = sorted.tree().seek(&reader, |entry| {
-                        before(Member::read(&reader, entry.b).name(&reader))
+                        Member::read(&reader, entry.b).with_name(&reader, before)
                     });
                     cursor.position(&reader)
                 };
@@ -294,6 +312,7 @@ impl<'a> ZsetRef<'_, 'a> {
                     is_plausible,
                     "the pool is damaged: a sorted set has two lengths"
                 );
+                self.at.note_read_of(MemberTable::at(sorted.header), left);
                 let from = if reverse { end } else { start };
                 let cursor = sorted.tree().seek_weight(&reader, from).0;
                 ZsetIter(Inner::Sorted(Ordered::new(reader, cursor, reverse, left)))

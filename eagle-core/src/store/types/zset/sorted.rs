@@ -3,16 +3,19 @@
 use smallvec::SmallVec;
 
 use super::read::MemberHash;
-use crate::store::blocks::{Blob, Draft, PoolWriter, Reader};
+use crate::store::blocks::{Blob, Draft, HASH_BYTES, PoolWriter, Reader};
 use crate::store::btree::{Build, Cursor, LeafEntry, Order, Tree};
 use crate::store::dash::hash::Hash;
 use crate::store::dash::layout::{NodeRef, Record};
 use crate::store::dash::table::{self, Found};
 use crate::store::dash::{Words, WordsMut};
+use crate::store::encoding::compressed::Content;
 use crate::store::encoding::packed_zset::Scored;
 use crate::store::encoding::score::order_key;
 use crate::store::entry::{Encoding, TypeCode};
 use crate::store::error::StoreError;
+use crate::store::member_table;
+use crate::sync::scratch::ReadScope;
 
 /// Bytes of the header of a large sorted set.
 pub(in crate::store) const ZSET_HEADER_BYTES: usize = 40;
@@ -50,7 +53,24 @@ impl Member {
     /// The member's bytes.
     #[inline]
     pub(in crate::store) fn name<'a>(&self, reader: &Reader<'a>) -> &'a [u8] {
-        self.0.key(reader)
+        self.0.name(reader)
+    }
+
+    /// Shows those bytes, and holds no memory for them afterwards.
+    #[inline]
+    pub(in crate::store) fn with_name<T>(
+        &self,
+        reader: &Reader<'_>,
+        show: impl FnOnce(&[u8]) -> T,
+    ) -> T {
+        self.0.with_name(reader, show)
+    }
+
+    /// The member of a record, if it has this name.
+    #[inline]
+    fn named(reader: &Reader<'_>, record: Record, name: &[u8]) -> Option<Member> {
+        let blob = Blob::read(reader, record.blob());
+        blob.has_name(reader, name).then_some(Member(blob))
     }
 
     /// Its score.
@@ -65,18 +85,37 @@ impl Member {
         (self.name(reader), self.score(reader))
     }
 
-    /// Writes a fresh one; its byte offset.
-    pub(super) fn write(
+    /// Writes a fresh one; its byte offset. It is compressed if the writer wants that.
+    #[inline]
+    fn write(
         writer: &mut PoolWriter<'_, '_>,
         (name, score): Scored<'_>,
+        hash: Hash,
     ) -> Result<u64, StoreError> {
+        let compressed = writer.shrunk(name, Content::Member, HASH_BYTES);
+        Member::write_form(writer, (name, score), hash, compressed.as_deref())
+    }
+
+    /// The same, with the form `compressed` of its name if there is one.
+    #[inline]
+    pub(in crate::store) fn write_form(
+        writer: &mut PoolWriter<'_, '_>,
+        (name, score): Scored<'_>,
+        hash: Hash,
+        compressed: Option<&[u8]>,
+    ) -> Result<u64, StoreError> {
+        let hash = hash.raw().to_le_bytes();
+        let (code, encoding, key, value) = match compressed {
+            Some(name) => (TypeCode::Zset, Encoding::COMPRESSED_NAME, name, &hash[..]),
+            None => (TypeCode::String, Encoding::Raw, name, &[][..]),
+        };
         let draft = Draft {
-            code: TypeCode::String,
-            encoding: Encoding::Raw,
+            code,
+            encoding,
             clock: 0,
             ttl_at: Some(score.to_bits()),
-            key: name,
-            value: b"",
+            key,
+            value,
         };
         Ok(draft.write(writer)?.blob())
     }
@@ -118,9 +157,9 @@ impl Sorted {
         hash: Hash,
         member: &[u8],
     ) -> Option<(Found, Member)> {
-        let read = |record| Blob::of_key(reader, record, member);
-        let (found, blob) = table::find_by(reader, self.root(reader), hash, read)?;
-        Some((found, Member(blob)))
+        table::find_by(reader, self.root(reader), hash, |record| {
+            Member::named(reader, record, member)
+        })
     }
 
     /// The scores of members; see [`ZsetRef::scores`](super::read::ZsetRef::scores).
@@ -135,7 +174,7 @@ impl Sorted {
                 table::prefetch(reader, root, wave.iter().map(|(_, hash)| hash.0));
             }
             scores.extend(wave.iter().map(|(name, hash)| {
-                let read = |record| Some(Member(Blob::of_key(reader, record, name)?).score(reader));
+                let read = |record| Some(Member::named(reader, record, name)?.score(reader));
                 table::find_by(reader, root, hash.0, read).map(|(_, score)| score)
             }));
         }
@@ -149,8 +188,31 @@ impl Sorted {
         (name, score): Scored<'_>,
     ) -> Cursor<Ranks> {
         self.tree().seek_key(reader, order_key(score), |member| {
-            Member::read(reader, member).name(reader) < name
+            Member::read(reader, member).with_name(reader, |other| other < name)
         })
+    }
+
+    /// The place of a member that is there.
+    pub(in crate::store) fn place_of(self, reader: &Reader<'_>, member: Member) -> Cursor<Ranks> {
+        member.with_name(reader, |name| {
+            self.place(reader, (name, member.score(reader)))
+        })
+    }
+
+    /// Lets the tree refer to the blob at `at`, which replaces that of `member`.
+    pub(in crate::store) fn relink(
+        self,
+        writer: &mut PoolWriter<'_, '_>,
+        member: Member,
+        at: u64,
+    ) -> Result<(), StoreError> {
+        let reader = writer.reader();
+        let entry = LeafEntry {
+            a: order_key(member.score(&reader)),
+            b: at,
+        };
+        self.tree()
+            .replace(writer, &self.place_of(&reader, member), entry)
     }
 
     /// All members, in order. The slot is locked.
@@ -168,20 +230,53 @@ impl Sorted {
         writer: &mut PoolWriter<'_, '_>,
         members: &[Scored<'_>],
     ) -> Result<Sorted, StoreError> {
-        let mut records = Vec::with_capacity(members.len());
+        Sorted::build(writer, members.iter(), |writer, &(name, score)| {
+            let hash = writer.hasher.hash(name);
+            let b = Member::write(writer, (name, score), hash)?;
+            Ok((
+                hash,
+                LeafEntry {
+                    a: order_key(score),
+                    b,
+                },
+            ))
+        })
+    }
+
+    /// A sorted set with the same members, in the form that they have.
+    pub(super) fn duplicate(self, writer: &mut PoolWriter<'_, '_>) -> Result<Sorted, StoreError> {
+        let reader = writer.reader();
+        let mut at = self.tree().first(&reader);
+        Sorted::build(
+            writer,
+            std::iter::from_fn(|| at.take(&reader)),
+            |writer, entry| {
+                let b = member_table::copy(writer, Record::new(entry.b, 0))?.blob();
+                Ok((
+                    Blob::read(&reader, entry.b).hash(&reader),
+                    LeafEntry { b, ..entry },
+                ))
+            },
+        )
+    }
+
+    /// `write` makes the blob of a member, and returns its hash and its entry for the tree.
+    fn build<T>(
+        writer: &mut PoolWriter<'_, '_>,
+        members: impl Iterator<Item = T>,
+        write: impl Fn(&mut PoolWriter<'_, '_>, T) -> Result<(Hash, LeafEntry), StoreError>,
+    ) -> Result<Sorted, StoreError> {
+        let mut records = Vec::with_capacity(members.size_hint().0);
         let mut order = Build::<Ranks>::default();
-        for &(name, score) in members {
-            let at = Member::write(writer, (name, score))?;
-            records.push((writer.hasher.hash(name), Record::new(at, 0)));
-            let entry = LeafEntry {
-                a: order_key(score),
-                b: at,
-            };
+        for member in members {
+            let (hash, entry) = write(writer, member)?;
+            records.push((hash, Record::new(entry.b, 0)));
             order.push(writer, entry)?;
         }
+        let len = records.len() as u64;
         let tree = order.finish(writer)?;
         let root = table::build(writer, records.into_iter())?;
-        let header = [root.raw(), members.len() as u64, 0, 0, tree];
+        let header = [root.raw(), len, 0, 0, tree];
         Ok(Sorted {
             header: writer.alloc_words(&header)?,
         })
@@ -194,7 +289,7 @@ impl Sorted {
         (name, score): Scored<'_>,
         hash: Hash,
     ) -> Result<(), StoreError> {
-        let at = Member::write(writer, (name, score))?;
+        let at = Member::write(writer, (name, score), hash)?;
         let reader = writer.reader();
         let place = self.place(&reader, (name, score));
         let entry = LeafEntry {
@@ -213,7 +308,7 @@ impl Sorted {
         (found, member): (Found, Member),
         score: f64,
     ) -> Result<(), StoreError> {
-        let reader = writer.reader();
+        let (reader, _scope) = (writer.reader(), ReadScope::begin());
         let (name, old) = member.scored(&reader);
         let entry = LeafEntry {
             a: order_key(score),
@@ -239,7 +334,7 @@ impl Sorted {
         here: &Cursor<Ranks>,
     ) -> Result<(), StoreError> {
         let reader = writer.reader();
-        let hash = writer.hasher.hash(member.name(&reader));
+        let hash = member.0.hash(&reader);
         let left = self.len(&reader) - 1;
         self.tree().remove(writer, here)?;
         writer.store(self.len_at(), left)?;
@@ -255,15 +350,14 @@ impl Sorted {
         first: u64,
         mut count: usize,
     ) -> Result<(), StoreError> {
-        let mut members = SmallVec::<(&[u8], Hash), { Ranks::LEAF_MAX }>::new();
+        let mut members = SmallVec::<(u64, Hash), { Ranks::LEAF_MAX }>::new();
         while count > 0 {
             writer.settle();
             let reader = writer.reader();
             let mut left = self.len(&reader);
             let (at, _) = self.tree().seek_weight(&reader, first);
             self.tree().remove_in_leaf(writer, &at, count, |entry| {
-                let name = Member::read(&reader, entry.b).name(&reader);
-                members.push((name, reader.hasher.hash(name)));
+                members.push((entry.b, Blob::read(&reader, entry.b).hash(&reader)));
             })?;
             if members.is_empty() {
                 break;
@@ -274,10 +368,11 @@ impl Sorted {
                 let hashes = members.iter().map(|(_, hash)| *hash);
                 table::prefetch(&reader, self.root(&reader), hashes);
             }
-            for (name, hash) in members.drain(..) {
+            for (blob, hash) in members.drain(..) {
                 writer.settle();
                 left -= 1;
-                if let Some((found, _)) = self.find_hashed(&writer.reader(), hash, name) {
+                let reader = writer.reader();
+                if let Some(found) = table::find_record(&reader, self.root(&reader), hash, blob) {
                     table::remove(writer, self.header, &found, hash, left)?;
                     writer.free(found.record.blob())?;
                 }

@@ -7,6 +7,7 @@ use super::{distance_text, metres, number};
 use crate::command::request::args::Args;
 use crate::command::request::context::Context;
 use crate::command::request::errors::{self, CommandError};
+use eagle_core::store::ReadScope;
 use eagle_core::store::{ScoreRange, ZsetRef};
 
 const NO_SUCH_MEMBER: CommandError =
@@ -291,14 +292,18 @@ impl<'a> Query<'a> {
         Ok(())
     }
 
-    /// The members found, sorted and limited by the options.
-    pub(super) fn hits<'z>(&self, zset: &ZsetRef<'_, 'z>) -> Vec<Hit<'z>> {
+    /// The members found, sorted and limited by the options. Returns `None` unless `may_gather` allows their decompressed bytes.
+    pub(super) fn hits<'z>(
+        &self,
+        zset: &ZsetRef<'_, 'z>,
+        may_gather: impl Fn(u64) -> bool,
+    ) -> Option<Vec<Hit<'z>>> {
         let (Some(centre), Some(outline)) = (self.centre, self.outline.clone()) else {
-            return Vec::new();
+            return Some(Vec::new());
         };
         let shape = Shape { centre, outline };
         let limit = if self.any { self.count } else { 0 };
-        let mut hits = Vec::new();
+        let (mut hits, mut held_bytes) = (Vec::new(), 0);
         for (min, max) in shape.score_ranges() {
             let range = ScoreRange {
                 min: min as f64,
@@ -306,12 +311,19 @@ impl<'a> Query<'a> {
                 max: max as f64,
                 max_open: true,
             };
-            for (member, score) in zset.range(zset.ranks_by_score(&range), false) {
-                if limit > 0 && hits.len() >= limit {
+            let mut members = zset.range(zset.ranks_by_score(&range), false);
+            while limit == 0 || hits.len() < limit {
+                let scope = ReadScope::begin();
+                let Some((member, score)) = members.next() else {
                     break;
-                }
+                };
                 let place = Point::of_score(score);
                 if let Some(distance) = shape.distance_within(place) {
+                    if scope.has_lent() {
+                        held_bytes += member.len() as u64;
+                        may_gather(held_bytes).then_some(())?;
+                    }
+                    scope.pass_on();
                     hits.push(Hit {
                         member,
                         score,
@@ -334,7 +346,7 @@ impl<'a> Query<'a> {
         if self.count > 0 {
             hits.truncate(self.count);
         }
-        hits
+        Some(hits)
     }
 
     pub(super) fn reply(&self, cx: &mut Context<'_>, hits: &[Hit<'_>]) {

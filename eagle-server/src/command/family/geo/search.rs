@@ -3,6 +3,7 @@
 use super::query::{Query, Variant};
 use crate::command::family::zset::store::store;
 use crate::command::request::args::Args;
+use crate::command::request::budget;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::keys::{KeyRef, KeyRefs};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
@@ -234,7 +235,10 @@ fn search(cx: &mut Context<'_>, mut args: Args<'_>, variant: Variant) -> Outcome
     let mut query = Query::new(to, cx.config.dialect().geo_errors_say_more);
     query.read(args, variant, zset.as_ref())?;
     query.check(name, variant)?;
-    let hits = zset.map(|zset| query.hits(&zset)).unwrap_or_default();
+    let hits = zset.map_or(Some(Vec::new()), |zset| {
+        query.hits(&zset, |bytes| budget::may_gather(cx, bytes))
+    });
+    let hits = hits.ok_or_else(|| budget::abort_for_memory(cx))?;
     let Some(destination) = query.destination else {
         query.reply(cx, &hits);
         return Ok(Flow::Done);

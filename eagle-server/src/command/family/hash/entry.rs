@@ -8,6 +8,7 @@ use crate::command::request::types::digest::Digest;
 use crate::command::request::types::{DataType, Followers};
 use crate::repl::{Replacement, Rule};
 use eagle_base::config::{Differences, EventClasses};
+use eagle_core::store::ReadScope;
 use eagle_core::store::{Encoding, StoreError, ValueType, View};
 use eagle_core::text::integer::parse_i64;
 use eagle_rdb::module_type::Coding;
@@ -72,7 +73,10 @@ fn digest(
     dialect: &Differences,
 ) -> Result<(), StoreError> {
     let hash = view.hash(db, key)?;
-    for field in hash.iter().flat_map(|hash| hash.fields()) {
+    for field in hash
+        .iter()
+        .flat_map(|hash| ReadScope::per_item(hash.fields()))
+    {
         // Valkey's replica can keep an expired field that COPY has dropped at the primary.
         if dialect.leaves_expired_fields && hash.is_some_and(|hash| hash.has_expired(field.name)) {
             continue;

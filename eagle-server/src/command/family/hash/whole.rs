@@ -4,6 +4,7 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::scan::{O_SCAN, ScanOptions, Scanned, read_cursor};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
+use eagle_core::store::ReadScope;
 
 /// HLEN key -- the number of fields; 0 if there is no hash. Expired fields count until they are deleted.
 pub(super) const HLEN: Command = Command::new(
@@ -45,7 +46,10 @@ fn hgetall(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let key = args.word()?;
     let hash = cx.noted(cx.view.hash(cx.db(), key))?;
     cx.out.map(hash.map_or(0, |hash| hash.live_len() as usize));
-    for (field, value) in hash.iter().flat_map(|hash| hash.iter()) {
+    for (field, value) in hash
+        .iter()
+        .flat_map(|hash| ReadScope::per_item(hash.iter()))
+    {
         cx.out.bulk(field);
         cx.out.bulk(value);
     }
@@ -67,8 +71,14 @@ pub(super) const HKEYS: Command = Command::new(
 .keys(&[KeySpec::index(1, &[KeyFlags::RO, KeyFlags::ACCESS])])
 .tips(&["nondeterministic_output_order"]);
 
-fn hkeys(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
-    reply_each(cx, args, |(field, _)| field)
+fn hkeys(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
+    let hash = cx.noted(cx.view.hash(cx.db(), args.word()?))?;
+    cx.out
+        .array(hash.map_or(0, |hash| hash.live_len() as usize));
+    if let Some(hash) = hash {
+        hash.show_names(|name| cx.out.bulk(name));
+    }
+    Ok(Flow::Done)
 }
 
 /// HVALS key -- all values.
@@ -90,22 +100,16 @@ pub(super) const HVALS: Command = Command::new(
 .keys(&[KeySpec::index(1, &[KeyFlags::RO, KeyFlags::ACCESS])])
 .tips(&["nondeterministic_output_order"]);
 
-fn hvals(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
-    reply_each(cx, args, |(_, value)| value)
-}
-
-/// Replies the field or the value of every pair.
-fn reply_each<'a>(
-    cx: &mut Context<'a>,
-    mut args: Args<'_>,
-    half: impl Fn((&'a [u8], &'a [u8])) -> &'a [u8],
-) -> Outcome {
+fn hvals(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let key = args.word()?;
     let hash = cx.noted(cx.view.hash(cx.db(), key))?;
     cx.out
         .array(hash.map_or(0, |hash| hash.live_len() as usize));
-    for pair in hash.iter().flat_map(|hash| hash.iter()) {
-        cx.out.bulk(half(pair));
+    for (_, value) in hash
+        .iter()
+        .flat_map(|hash| ReadScope::per_item(hash.iter()))
+    {
+        cx.out.bulk(value);
     }
     Ok(Flow::Done)
 }

@@ -16,6 +16,7 @@ use crate::command::request::spec::{
     BeginSearch, Categories, Command, Docs, Family, FindKeys, Flags, KeyFlags, KeySpec, Scope,
 };
 use eagle_base::config::special::EventClasses;
+use eagle_core::store::ReadScope;
 use eagle_core::store::{End, Stash, Ttl, ValueType};
 use eagle_core::text::c_string::c_string;
 use eagle_core::text::double::parse_f64;
@@ -294,10 +295,17 @@ fn show_elements<'a>(
             .view
             .zset(db, key)?
             .map(|zset| zset.range(ranks, is_backwards));
-        members
-            .into_iter()
-            .flatten()
-            .for_each(|(member, _)| show(cx, member));
+        let (mut members, mut copied) = (members.into_iter().flatten(), Vec::new());
+        loop {
+            let scope = ReadScope::begin();
+            let Some((member, _)) = members.next() else {
+                break;
+            };
+            member.clone_into(&mut copied);
+            // `show` may keep the values that it reads.
+            drop(scope);
+            show(cx, &copied);
+        }
     } else {
         let (mut copied, mut ends) = (Vec::new(), vec![0]);
         while !positions.is_empty()

@@ -10,6 +10,7 @@
 //! also limits the time.
 
 use crate::command::request::args::Args;
+use crate::command::request::budget;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
@@ -49,6 +50,9 @@ fn lcs(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let lens = [len_of(cx, keys[0])?, len_of(cx, keys[1])?];
     let options = LcsOptions::parse(args)?;
     check_size(lens[0], lens[1], cx.config.clients.proto_max_bulk_len)?;
+    if !budget::may_gather(cx, (lens[0] + lens[1]) as u64) {
+        return Err(budget::abort_for_memory(cx));
+    }
     let (a, b) = (text_of(cx, keys[0])?, text_of(cx, keys[1])?);
     match options.result {
         LcsResult::Len => {

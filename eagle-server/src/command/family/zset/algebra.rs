@@ -4,6 +4,7 @@ use super::reply::ScoredWriter;
 use super::source::Source;
 use super::store::store;
 use crate::command::request::args::Args;
+use crate::command::request::budget;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{
@@ -199,7 +200,9 @@ fn zdiffstore(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
 fn reply_members(cx: &mut Context<'_>, args: Args<'_>, operation: Operation) -> Outcome {
     let query = Query::parse(cx, &cx.view, args, operation)?;
     let with_scores = query.with_scores;
-    let mut members = query.run();
+    let members = query.run(cx);
+    drop(query);
+    let mut members = members.ok_or_else(|| budget::abort_for_memory(cx))?;
     members.sort_unstable_by(|a, b| {
         let by_score = a.1.partial_cmp(&b.1).unwrap_or(std::cmp::Ordering::Equal);
         by_score.then_with(|| a.0.cmp(&b.0))
@@ -220,8 +223,9 @@ fn store_members(
 ) -> Outcome {
     let to = args.word()?;
     let query = Query::parse_storing(cx, &cx.view, args, operation)?;
-    let members = query.run();
+    let members = query.run(cx);
     drop(query);
+    let members = members.ok_or_else(|| budget::abort_for_memory(cx))?;
     let members: Vec<(&[u8], f64)> = members
         .iter()
         .map(|(member, score)| (&member[..], *score))
@@ -375,22 +379,39 @@ impl<'v, 'a> Query<'v, 'a> {
         Ok(query)
     }
 
-    fn run(&self) -> Members<'a> {
-        match self.operation {
-            Operation::Union => self.unite(),
-            Operation::Difference => self.subtract(),
-            Operation::Intersection | Operation::Count => {
-                let mut members = Vec::new();
-                self.intersect(&mut |member, score| {
-                    members.push((member, score));
-                    true
-                });
-                members
+    /// Returns `None` if the result does not fit into memory, although the compressed sources do.
+    fn run(&self, cx: &Context<'_>) -> Option<Members<'a>> {
+        /// The result is checked whenever it has grown by this much.
+        const STEP_BYTES: u64 = 1 << 20;
+        let is_limited = self
+            .sources
+            .iter()
+            .any(|(source, _)| source.has_compressed_members());
+        let (mut bytes, mut fits) = (0, true);
+        let mut admit = |member: &[u8]| {
+            let before = bytes;
+            bytes += member.len() as u64;
+            if is_limited && before / STEP_BYTES < bytes / STEP_BYTES {
+                fits &= budget::may_gather(cx, bytes);
             }
+            fits
+        };
+        let mut members = Vec::new();
+        let mut found = |member: Cow<'a, [u8]>, score| {
+            let fits = admit(&member);
+            members.push((member, score));
+            fits
+        };
+        match self.operation {
+            Operation::Union => members = self.unite(&mut admit),
+            Operation::Difference => self.subtract(&mut found),
+            Operation::Intersection | Operation::Count => self.intersect(&mut found),
         }
+        fits.then_some(members)
     }
 
-    fn unite(&self) -> Members<'a> {
+    /// Leaves out the further members once `admit` has refused one.
+    fn unite(&self, admit: &mut impl FnMut(&[u8]) -> bool) -> Members<'a> {
         // The union has at least the members of the largest set, which is the last.
         let len = self.sources.last().map_or(0, |(source, _)| source.len()) as usize;
         let mut members: Members<'a> = Vec::with_capacity(len);
@@ -407,6 +428,7 @@ impl<'v, 'a> Query<'v, 'a> {
                         let (_, sum) = &mut members[*place.get()];
                         *sum = self.aggregate.of(*sum, score);
                     }
+                    Entry::Vacant(_) if !admit(&member) => return false,
                     Entry::Vacant(place) => {
                         place.insert(members.len());
                         members.push((member, score));
@@ -432,17 +454,12 @@ impl<'v, 'a> Query<'v, 'a> {
         );
     }
 
-    fn subtract(&self) -> Members<'a> {
-        let mut members = Vec::new();
+    fn subtract(&self, found: &mut impl FnMut(Cow<'a, [u8]>, f64) -> bool) {
         self.sift(
             |_, score| score,
             |own, _, score| score.is_none().then_some(own),
-            &mut |member, score| {
-                members.push((member, score));
-                true
-            },
+            found,
         );
-        members
     }
 
     /// Calls `found` for the members of the first set that pass all other sets, until it returns `false`. Members are
@@ -458,6 +475,7 @@ impl<'v, 'a> Query<'v, 'a> {
     ) {
         /// A dense set has at most this many members.
         const BATCH_MAX: usize = 1024;
+        const BATCH_BYTES_MAX: usize = 1 << 20;
         let Some(((first, weight), others)) = self.sources.split_first() else {
             return;
         };
@@ -471,13 +489,14 @@ impl<'v, 'a> Query<'v, 'a> {
             0 => BATCH_MAX,
             limit => BATCH_MAX.min(limit as usize),
         };
-        let mut batch = Vec::with_capacity(batch_len.min(first.len() as usize));
+        let (mut batch, mut bytes) = (Vec::with_capacity(batch_len.min(first.len() as usize)), 0);
         first.for_each(&mut |member, score| {
+            bytes += member.len();
             batch.push((member, begin(*weight, score)));
-            if batch.len() < batch_len {
+            if batch.len() < batch_len && bytes < BATCH_BYTES_MAX {
                 return true;
             }
-            batch_len = BATCH_MAX.min(4 * batch_len);
+            (batch_len, bytes) = (BATCH_MAX.min(4 * batch_len), 0);
             finish(&mut batch)
         });
         finish(&mut batch);

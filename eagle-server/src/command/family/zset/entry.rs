@@ -7,6 +7,7 @@ use crate::command::request::types::Samples;
 use crate::command::request::types::digest::Digest;
 use crate::command::request::types::{DataType, Followers, stored_encoding};
 use eagle_base::config::{Differences, EventClasses};
+use eagle_core::store::ReadScope;
 use eagle_core::store::{Encoding, StoreError, ValueType, View};
 use eagle_core::text::double::{DoubleForm, DoubleText};
 use eagle_rdb::module_type::Coding;
@@ -56,7 +57,10 @@ fn digest(
     dialect: &Differences,
 ) -> Result<(), StoreError> {
     let zset = view.zset(db, key)?;
-    for (member, score) in zset.iter().flat_map(|zset| zset.iter()) {
+    for (member, score) in zset
+        .iter()
+        .flat_map(|zset| ReadScope::per_item(zset.iter()))
+    {
         let text = match dialect.double_form {
             DoubleForm::Long => DoubleText::new(score),
             DoubleForm::Short => DoubleText::short(score),

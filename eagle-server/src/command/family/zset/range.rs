@@ -6,9 +6,11 @@
 use super::reply::ScoredWriter;
 use super::store::store;
 use crate::command::request::args::{Args, parse_integer};
+use crate::command::request::budget;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::request::spec::{Categories, Command, Docs, Flags, KeyFlags, KeySpec, Scope};
+use eagle_core::store::ReadScope;
 use eagle_core::store::{LexBound, LexRange, ScoreRange, ZsetRef};
 use eagle_core::text::c_string::c_string;
 use eagle_core::text::double;
@@ -196,10 +198,14 @@ fn zrangestore(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
     let (to, from) = (args.word()?, args.word()?);
     let query = Query::parse(args, Form::STORE)?;
     let zset = cx.noted(cx.view.zset(cx.db(), from))?;
-    let members: Vec<_> = zset
-        .iter()
-        .flat_map(|zset| zset.range(query.ranks(zset), query.reverse))
-        .collect();
+    let Some(zset) = zset else {
+        return store(cx, to, &[], "zrangestore");
+    };
+    let members = zset.range(query.ranks(&zset), query.reverse);
+    if !budget::may_gather(cx, zset.expanded_bytes(members.len() as u64)) {
+        return Err(budget::abort_for_memory(cx));
+    }
+    let members = Vec::from_iter(members);
     store(cx, to, &members, "zrangestore")
 }
 
@@ -412,7 +418,7 @@ fn reply_range(cx: &mut Context<'_>, mut args: Args<'_>, form: Form) -> Outcome 
     let members = zset.range(query.ranks(&zset), query.reverse);
     let mut reply = ScoredWriter::new(cx.out, &cx.config, query.with_scores);
     reply.begin(members.len());
-    members.for_each(|member| reply.push(member));
+    ReadScope::per_item(members).for_each(|member| reply.push(member));
     Ok(Flow::Done)
 }
 

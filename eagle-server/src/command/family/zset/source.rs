@@ -52,6 +52,11 @@ impl<'v, 'a> Source<'v, 'a> {
         }
     }
 
+    /// Whether its members take much more memory while they are read than in the pool.
+    pub(super) fn has_compressed_members(&self) -> bool {
+        matches!(self, Source::Zset(zset) if zset.expanded_bytes(1) > 0)
+    }
+
     fn zset(&self) -> Option<ZsetRef<'v, 'a>> {
         match *self {
             Source::Zset(zset) => Some(zset),
@@ -81,8 +86,13 @@ impl<'v, 'a> Source<'v, 'a> {
         if let Source::Set(set) = self {
             set.open().iter().all(|member| visit(member.to_cow(), 1.0));
         } else if let Some(zset) = self.zset() {
-            zset.iter()
-                .all(|(member, score)| visit(Cow::Borrowed(member), score));
+            match self.has_compressed_members() {
+                true => ReadScope::per_item(zset.iter())
+                    .all(|(member, score)| visit(member.to_vec().into(), score)),
+                false => zset
+                    .iter()
+                    .all(|(member, score)| visit(Cow::Borrowed(member), score)),
+            };
         }
     }
 }
