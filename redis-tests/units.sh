@@ -68,7 +68,9 @@ prepare_instances() {
   local first=$first_port directive=${directive_of[$2]-}
   # They are EagleDB's own.
   ! is_reference || directive=
-  sed -e "s/^set ::redis_base_port .*/set ::redis_base_port $first/" \
+  # The search for leaked descriptors tests only Redis's Sentinel, and fails the run if a sentinel is killed during it.
+  sed -e 's/^set ::leaked_fds_file .*/set ::leaked_fds_file ""/' \
+    -e "s/^set ::redis_base_port .*/set ::redis_base_port $first/" \
     -e "s/^set ::sentinel_base_port .*/set ::sentinel_base_port $((first + 40))/" \
     -e 's/^set ::redis_port_count .*/set ::redis_port_count 40/' \
     -e "/puts \$cfg \"logfile log.txt\"/a puts \$cfg {bind 127.0.0.1}; if {\$type eq {redis}} {puts \$cfg [join [split {$directive} |] [format %c 10]]}" \
