@@ -55,6 +55,7 @@ mod open_slots;
 mod order_cluster;
 mod outages;
 mod outdated_cache;
+mod outdated_users;
 mod overview;
 mod passwords;
 mod planned_ends;

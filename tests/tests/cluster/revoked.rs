@@ -10,15 +10,15 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::fs;
 
-const TEMPLATE: &str = "requirepass old\nuser leaver on >word ~* +@read +get\n";
+pub const TEMPLATE: &str = "requirepass old\nuser leaver on >word ~* +@read +get\n";
 
-fn settle(launch: Launch, text: &str) -> Server {
+pub fn settle(launch: Launch, text: &str) -> Server {
     let launch = launch.option("repl-diskless-sync-delay", "0");
     launch.config_file(text).cluster_node(60_000).settle()
 }
 
 /// A primary and two replicas. `password` is any word if `text` sets none.
-fn shard(launch: Launch, text: &str, password: &str) -> Vec<Server> {
+pub fn shard(launch: Launch, text: &str, password: &str) -> Vec<Server> {
     let mut nodes = Vec::from_iter((0..3).map(|_| settle(launch.clone(), text)));
     nodes.iter_mut().for_each(Server::start);
     call(&nodes[0], password, "CLUSTER ADDSLOTSRANGE 0 16383").assert_ok();
@@ -29,7 +29,7 @@ fn shard(launch: Launch, text: &str, password: &str) -> Vec<Server> {
     nodes
 }
 
-fn join(node: &Server, primary: &Server, password: &str) {
+pub fn join(node: &Server, primary: &Server, password: &str) {
     let id = call(primary, password, "CLUSTER MYID").text();
     let meet = format!("CLUSTER MEET 127.0.0.1 {}", primary.port());
     call(node, password, &meet).assert_ok();
@@ -39,11 +39,11 @@ fn join(node: &Server, primary: &Server, password: &str) {
     });
 }
 
-fn write(node: &Server, text: &str) {
+pub fn write(node: &Server, text: &str) {
     fs::write(node.config_path(), text).unwrap();
 }
 
-fn wait_health(node: &Server, password: &str, text: &str) {
+pub fn wait_health(node: &Server, password: &str, text: &str) {
     wait_until(text, LONG, || {
         call(node, password, "INFO health").text().contains(text)
     });
@@ -283,9 +283,12 @@ fn a_later_change_that_does_not_know_of_a_revocation_does_not_undo_it() {
     nodes[1..].iter_mut().for_each(Server::kill9);
     call(&nodes[0], "old", "ACL SETUSER leaver resetpass >new").assert_ok();
     nodes[0].kill9();
-    nodes[2].start();
-    call(&nodes[2], "old", "ACL SETUSER leaver +set").assert_ok();
-    nodes[..2].iter_mut().for_each(Server::start);
+    nodes[1..].iter_mut().for_each(Server::start);
+    wait_until("the outdated nodes to hear each other", LONG, || {
+        let reply = call(&nodes[2], "old", "ACL SETUSER leaver +set");
+        reply.error().is_none()
+    });
+    nodes[0].start();
     wait_logins(&nodes, "leaver", "new", true);
     wait_logins(&nodes, "leaver", "word", false);
 }
@@ -295,9 +298,9 @@ fn a_node_that_has_not_heard_from_the_cluster_publishes_no_line() {
     let mut nodes = shard(Preset::Cache.launch(), TEMPLATE, "old");
     nodes.iter_mut().for_each(Server::kill9);
     nodes[2].start();
-    let refusal = call(&nodes[2], "old", "ACL SETUSER leaver +set").expect_error();
+    let refusal = call(&nodes[2], "old", "ACL SETUSER leaver off").expect_error();
     assert!(refusal.starts_with("TRYAGAIN"), "{refusal}");
-    call(&nodes[2], "old", "ACL SETUSER leaver reset on >new").assert_ok();
+    call(&nodes[2], "old", "ACL SETUSER leaver reset").assert_ok();
     nodes[..2].iter_mut().for_each(Server::start);
     wait_logins(&nodes, "leaver", "word", false);
 }

@@ -240,10 +240,12 @@ fn a_role_that_is_deleted_while_it_is_given_stays_visible_and_is_reported() {
     }
     assert_eq!(run(&nodes[0], "ACL DELROLE gone").int(), 1);
     assert!(nodes[0].stop().success());
-    nodes[1].start();
-    run(&nodes[1], "ACL SETUSER ann on nopass role=gone").assert_ok();
+    nodes[1..].iter_mut().for_each(Server::start);
+    wait_until("the outdated nodes to hear each other", LONG, || {
+        let reply = run(&nodes[1], "ACL SETUSER ann on nopass role=gone");
+        reply.error().is_none()
+    });
     nodes[0].start();
-    nodes[2].start();
     wait_until("both changes to arrive", LONG, || {
         let has_both = |it| !listed(it, "ann").is_empty() && run(it, "ACL GETROLE gone").is_nil();
         nodes.iter().all(has_both)

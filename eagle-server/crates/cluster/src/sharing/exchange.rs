@@ -69,6 +69,12 @@ pub struct State {
     pub stored_edits: u64,
     /// This node has started as a member of a cluster, and may still lack changes that other nodes have.
     pub has_not_heard: bool,
+    /// This node has started without the memory of its passwords, and no other node has shown the same `requirepass` since.
+    pub doubts_password: bool,
+    /// Another node has a link to this one. Shared values arrive only on such links.
+    pub has_inbound_link: bool,
+    /// The users that commands have changed before this node joined a cluster, and that no file has in that state.
+    pub unstored: BTreeSet<Key>,
     /// Other nodes have had the same entries as this one since its start, so any further entry is a new change.
     pub has_agreed: bool,
     /// When this node has read its files, in Unix milliseconds.
@@ -182,7 +188,7 @@ impl State {
     /// Forgets all entries, for a node that leaves its cluster.
     pub fn clear(&mut self) {
         self.edits.leave();
-        (self.has_not_heard, self.has_agreed) = (false, false);
+        (self.has_not_heard, self.has_agreed, self.doubts_password) = (false, false, false);
         if self.catalogue().iter().next().is_some() {
             *self = State {
                 log: std::mem::take(&mut self.log),
@@ -349,6 +355,7 @@ impl Cluster {
             link.map(|link| links.send(*link, frame.clone())).is_some()
         };
         let state = &mut *self.lock_shared();
+        state.has_inbound_link = reports.iter().any(|it| it.direction == Direction::Inbound);
         let mut arrived = Catalogue::default();
         let mut pulling = Vec::new();
         let messages = frames.iter().filter_map(|frame| wire::read_frame(frame));

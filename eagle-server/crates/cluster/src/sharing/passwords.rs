@@ -28,6 +28,8 @@ pub(super) struct Credentials {
     /// The logins of all users but `default`.
     logins: Digest,
     progress: Closing,
+    /// The logins of all users, also if the node does not share. All zero if they are not known.
+    all_logins: Digest,
 }
 
 /// How far a node is with closing its bus.
@@ -40,6 +42,10 @@ pub enum Closing {
 }
 
 impl Credentials {
+    fn shares(&self) -> bool {
+        self.catalogue != Digest::default()
+    }
+
     pub fn bytes(&self) -> Vec<u8> {
         let progress = [self.progress as u8; size_of::<Digest>()];
         [
@@ -48,6 +54,7 @@ impl Credentials {
             self.catalogue,
             self.logins,
             progress,
+            self.all_logins,
         ]
         .concat()
     }
@@ -90,7 +97,16 @@ impl Passwords {
             catalogue,
             logins,
             progress,
+            all_logins: Digest::default(),
         };
+    }
+
+    /// Takes a digest of the logins of all users. Call this after [`Passwords::set_credentials`].
+    pub fn set_all_logins(&mut self, keyring: &super::Keyring, logins: u64) {
+        let key = keyring.wanted().as_bytes();
+        // Without a key, anybody could test guesses of the passwords. Such a node is recognised by its lack of a secret.
+        let logins = if key.is_empty() { 0 } else { logins };
+        self.credentials.all_logins = digest(key, "EagleDB logins", &logins.to_be_bytes());
     }
 
     /// Whether this node or another one has told that the cluster has data.
@@ -125,6 +141,7 @@ impl Passwords {
                     Some([2, ..]) => Closing::Done,
                     _ => Closing::AwaitsData,
                 },
+                all_logins: rest.get(1).copied().unwrap_or_default(),
             };
             self.peer_credentials.insert(sender, credentials);
         }
@@ -140,6 +157,25 @@ impl Passwords {
     pub fn wants_same_password(&self, id: &NodeId) -> bool {
         let theirs = self.peer_credentials.get(id);
         theirs.is_some_and(|it| it.password == self.credentials.password)
+    }
+
+    /// Whether any other node has told that it wants the `requirepass` that this node wants.
+    pub fn is_password_confirmed(&self) -> bool {
+        (self.peer_credentials.keys()).any(|id| self.wants_same_password(id))
+    }
+
+    /// Whether any other node has told that it shares.
+    pub fn has_sharing_peer(&self) -> bool {
+        self.peer_credentials.values().any(Credentials::shares)
+    }
+
+    /// Whether only one of this node and the node `id` shares, and the two have other logins or bus secrets.
+    pub fn differ_without_sharing(&self, id: &NodeId) -> bool {
+        let own = &self.credentials;
+        self.peer_credentials.get(id).is_some_and(|it| {
+            let are_known = ![own.all_logins, it.all_logins].contains(&Digest::default());
+            are_known && it.shares() != own.shares() && it.all_logins != own.all_logins
+        })
     }
 
     /// Whether the default user has other passwords at the node `id`. False for a node that has sent no digest.

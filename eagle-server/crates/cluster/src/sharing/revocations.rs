@@ -59,6 +59,12 @@ pub(super) fn without(rules: &[u8], is_gone: impl Fn(&[u8]) -> bool) -> Bytes {
     Vec::from_iter(kept).join(&b' ').into()
 }
 
+/// The `shared` rules without the logins that the `own` rules lack. Returns `None` if they lack none.
+pub fn narrowed(shared: &[u8], own: &[u8]) -> Option<Bytes> {
+    let is_gone = |login: &[u8]| logins(Some(own)).all(|kept| kept != login);
+    (logins(Some(shared)).any(is_gone)).then(|| without(shared, is_gone))
+}
+
 /// The rules with `password`, which is a hash or `nopass`, as their only one.
 pub(super) fn with_only(rules: &[u8], password: &[u8]) -> Bytes {
     [&without(rules, |word| word != ON)[..], password]

@@ -5,6 +5,7 @@ use crate::command::request::args::Args;
 use crate::command::request::context::{Context, Outcome};
 use crate::command::request::errors::{self, CommandError, subcommand_syntax};
 use crate::command::request::spec::{Command, Docs};
+use crate::command::service::default_password;
 use crate::command::service::sharing::{
     Recorder, apply_loaded_users, apply_values, is_hearing_too_much, record_unshared,
     roles_beside_file, save_users, unshared_roles,
@@ -85,6 +86,9 @@ pub(super) fn set_shared_user(
     let (acl, own) = (&cx.node.clients.acl, Some(cx.session.info.id));
     // A change of another node may have arrived a moment ago.
     cx.session.closing |= apply_values(cx.node, &mut recorder.state, own);
+    if !only_disables(rules) {
+        recorder.check_grant()?;
+    }
     if !rules
         .first()
         .is_some_and(|it| it.eq_ignore_ascii_case(b"reset"))
@@ -102,6 +106,16 @@ pub(super) fn set_shared_user(
         Some(why) => Err(refused(why.clone().into_bytes())),
         None => cx.reply_ok(),
     }
+}
+
+/// Whether these rules leave a user without any login, and add nothing. Other rules, even `-get`, publish the user's remaining rights,
+/// which may be outdated. A role accepts none of these rules.
+fn only_disables(rules: &[&[u8]]) -> bool {
+    let disables = |rule: &&[u8]| {
+        let words = ["off", "reset", "resetpass"];
+        (words.iter()).any(|word| rule.eq_ignore_ascii_case(word.as_bytes()))
+    };
+    !rules.is_empty() && rules.iter().all(disables)
 }
 
 /// Whether newly created users may use all channels.
@@ -235,6 +249,7 @@ fn load(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
         file,
         new_users_hear_all(cx),
         cx.config.security.requirepass.as_bytes(),
+        default_password::is_shared(&node.config.load(), shared.as_deref()),
         is_kept,
         changed,
     );

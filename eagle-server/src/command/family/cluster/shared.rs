@@ -60,9 +60,11 @@ pub(super) fn require_config_set(cx: &Context<'_>, what_needs: &str) -> Result<(
 
 fn recorder<'a>(cx: &Context<'a>) -> Result<Recorder<'a>, CommandError> {
     require_config_set(cx, "Shared settings need")?;
-    Recorder::of(cx)?.ok_or_else(|| {
+    let recorder = Recorder::of(cx)?.ok_or_else(|| {
         error("Shared settings need cluster-sharing yes, and a node that belongs to a cluster")
-    })
+    })?;
+    recorder.check_grant()?;
+    Ok(recorder)
 }
 
 fn key_of(name: &str) -> Key {

@@ -69,19 +69,40 @@ fn of_lines(node: &Node, state: &mut State) -> Vec<String> {
     sentences
 }
 
-/// A digest of the names and passwords with which clients can log in, without those of the default user.
-pub(super) fn digest_of_logins(node: &Node) -> u64 {
-    let mut digest = 0;
+/// A sentence for the health report on the users that commands have changed before this node joined its cluster.
+fn of_unstored(cluster: &Cluster, state: &mut State) -> Option<String> {
+    let mut keys = std::mem::take(&mut state.unstored);
+    keys.retain(|key| state.catalogue().get(key).is_none());
+    state.unstored = keys;
+    if state.unstored.is_empty() || cluster.topology().serving().is_empty() {
+        return None;
+    }
+    let names = state.unstored.iter();
+    let names = Vec::from_iter(names.map(|key| key.1.escape_ascii().to_string()));
+    Some(format!(
+        "A command has changed {} before this node joined the cluster. That change is not shared, and a restart may undo it. Repeat the \
+         ACL command at any node.",
+        listed(&names)
+    ))
+}
+
+/// Digests of the names and passwords with which clients can log in: one without those of the default user, and one with them.
+pub(super) fn digests_of_logins(node: &Node) -> [u64; 2] {
+    let (mut of_others, mut of_all) = (0, 0);
     for identity in node.clients.acl.all() {
         let user = identity.user();
-        if user.is_enabled() && identity.name() != DEFAULT_USER.1 {
+        if user.is_enabled() {
             let mut hashes = user.password_hashes();
             hashes.sort_unstable();
             let flag = [u8::from(user.is_nopass())];
-            digest ^= xxh3_64(&[identity.name(), &flag, hashes.concat().as_bytes()].concat());
+            let digest = xxh3_64(&[identity.name(), &flag, hashes.concat().as_bytes()].concat());
+            of_all ^= digest;
+            if identity.name() != DEFAULT_USER.1 {
+                of_others ^= digest;
+            }
         }
     }
-    digest
+    [of_others, of_all]
 }
 
 /// Returns the text with which this node tells other nodes that it has changed a value locally. The text has a short digest of the value,
@@ -147,12 +168,23 @@ pub(super) fn settle(node: &Node, cluster: &Cluster, state: &mut State) -> Vec<S
         ));
     }
     sentences.extend(of_lines(node, state));
+    sentences.extend(of_unstored(cluster, state));
     if let Some(first) = state.missing_roles.first() {
         sentences.push(format!(
             "{first}. Create the role by ACL SETROLE, or take it from its holders."
         ));
     }
     sentences
+}
+
+/// A sentence for the health report, if logins differ between this node and others because only one side shares.
+pub(super) fn of_unshared(cluster: &Cluster, state: &State, shares: bool) -> Option<String> {
+    let others = nodes_with(cluster, |id| state.passwords.differ_without_sharing(id))?;
+    let place = if shares { "there" } else { "at this node" };
+    Some(format!(
+        "Other users or passwords can log in at {others}, and sharing is off {place}. Compare ACL LIST, and the lines `preset`, \
+         `requirepass` and `cluster-sharing`."
+    ))
 }
 
 /// Sentences for the health report on a change of the password that waits for other nodes.
@@ -165,7 +197,8 @@ pub(super) fn of_password(
     let mut sentences = Vec::new();
     if state.edits.wished_password().is_some() {
         sentences.push(
-            "An earlier version of this node's files has a former `requirepass`. It stays revoked until the files of all nodes have it."
+            "An earlier version of this node's files has a former `requirepass`. It stays revoked until all running nodes have started \
+             with it."
                 .to_owned(),
         );
     }

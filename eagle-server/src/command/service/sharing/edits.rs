@@ -12,7 +12,7 @@ use eagle_base::config::topic::preset::Preset;
 use eagle_base::log::user_data;
 use eagle_cluster::Cluster;
 use eagle_cluster::sharing::edits::{DEFAULT_USER, Edits, PASSWORD, Reading, Values};
-use eagle_cluster::sharing::{Kind, State};
+use eagle_cluster::sharing::{Change, Kind, State};
 use parking_lot::MutexGuard;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -169,10 +169,27 @@ fn set_password(node: &Node, password: &[u8]) {
 
 /// Call this when ACL LOAD has replaced the users, and before the shared values are applied again.
 pub(super) fn note_loaded(node: &Node, state: &mut State, end: &mut impl FnMut(&Arc<ClientInfo>)) {
+    state.unstored.clear();
     if are_tracked(node) {
         read(node, state, end);
         store(node, state);
     }
+}
+
+/// Takes note of users that a command has changed at a node that shares, but belongs to no cluster yet.
+pub(super) fn note_before_joining(
+    node: &Node,
+    state: &mut State,
+    changes: impl Iterator<Item = Change>,
+) {
+    for (key, rules) in changes {
+        match rules.is_some() || state.edits.has_line(&key) {
+            true => state.unstored.insert(key.clone()),
+            false => state.unstored.remove(&key),
+        };
+        state.edits.note_local_command(&key, rules);
+    }
+    store(node, state);
 }
 
 /// Publishes the removed and disabled lines of shared users. Call this only after the node has heard from the cluster.
@@ -280,6 +297,7 @@ pub(in crate::command) fn save_users(node: &Node, file: &str) -> io::Result<()> 
     note_acl_file(node, file);
     if let Some(state) = &mut state {
         note_written(node, state);
+        state.unstored.clear();
     }
     Ok(())
 }
@@ -297,6 +315,9 @@ pub(in crate::command) fn rewrite(
     default_password::note_saved(Some(&node.config.load().security.requirepass), None);
     if let Some(state) = &mut state {
         note_written(node, state);
+        if !has_acl_file(node) {
+            (state.unstored).retain(|key| unsaved.iter().any(|(name, _)| key.1 == name[..]));
+        }
         unsaved.retain(|(name, _)| {
             let key = (Kind::User, Bytes::copy_from_slice(name));
             let is_shared = is_on(node) && state.catalogue().get(&key).is_some();

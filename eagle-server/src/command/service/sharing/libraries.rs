@@ -44,6 +44,9 @@ pub(in crate::command) fn record_libraries(
         old.library(&library.name)
             .is_some_and(|old| Arc::ptr_eq(old, library))
     };
+    if !new.iter().all(is_kept) {
+        recorder.check_grant()?;
+    }
     let loaded = new.iter().filter(|library| !is_kept(library));
     let loaded = loaded.map(|library| {
         (

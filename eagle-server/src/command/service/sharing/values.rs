@@ -14,7 +14,8 @@ use eagle_base::config::{Caller, directive};
 use eagle_base::log::user_data;
 use eagle_cluster::NodeId;
 use eagle_cluster::sharing::edits::DEFAULT_USER;
-use eagle_cluster::sharing::{Change, Key, Kind, State};
+use eagle_cluster::sharing::{Change, Key, Kind, State, revocations};
+use eagle_cluster::state::ClusterState;
 use parking_lot::MutexGuard;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -61,6 +62,24 @@ impl<'a> Recorder<'a> {
         self.state.record(self.myself, changes).map_err(unrecorded)
     }
 
+    /// Fails if this node may have missed a revocation. Its client may then have logged in with a revoked password, and its values may be
+    /// outdated. Call this before any change that is not itself a revocation.
+    pub fn check_grant(&self) -> Result<(), CommandError> {
+        if self.state.has_not_heard {
+            return Err(CommandError::new(
+                "TRYAGAIN This node has not heard from the cluster since its start, so it can only delete or disable users. Use another \
+                 node, start one, or give this node the cluster's password. If all others are gone for good, CLUSTER FORGET them",
+            ));
+        }
+        if self.state.doubts_password && self.state.passwords.has_sharing_peer() {
+            return Err(CommandError::new(
+                "TRYAGAIN No other node has this node's requirepass, which may be a revoked one, so this node can only delete or disable \
+                 users. Use another node, or give this node the cluster's password",
+            ));
+        }
+        Ok(())
+    }
+
     /// Fails if a change of `key` would publish its line, and this node has not yet heard whether the cluster has other rules for it.
     pub fn check_line(&self, key: &Key) -> Result<(), CommandError> {
         let state = &self.state;
@@ -70,7 +89,7 @@ impl<'a> Recorder<'a> {
         {
             true => Err(CommandError::new(
                 "TRYAGAIN This node has not heard from the cluster since its start, so the rules in its files may be outdated. Wait for \
-                 another node, or give all rules of the user after 'reset'",
+                 another node, or disable the user by the rule 'reset'",
             )),
             false => Ok(()),
         }
@@ -81,23 +100,39 @@ fn unrecorded(why: String) -> CommandError {
     CommandError::owned(format!("ERR {}", one_line(why.as_bytes())))
 }
 
-/// Records the present state of users that were shared, while sharing is off. Otherwise their old rules would return with sharing.
+/// Takes note of a command that has changed users without a [`Recorder`].
+///
+/// While sharing is off, it records the present state of users that were shared. Otherwise their old rules would return with sharing. A
+/// restarted node that is cut off, or whose peers still share, records only the logins that were taken away.
 pub(in crate::command) fn record_unshared(
     node: &Node,
     names: &[impl AsRef<[u8]>],
 ) -> Result<(), CommandError> {
-    let Some(cluster) = node.cluster.as_ref().filter(|_| !is_on(node)) else {
+    let Some(cluster) = &node.cluster else {
         return Ok(());
     };
-    let topology = cluster.topology();
+    let changes = names.iter().map(|name| {
+        let rules = node.clients.acl.rules_of(name.as_ref()).map(Bytes::from);
+        ((Kind::User, Bytes::copy_from_slice(name.as_ref())), rules)
+    });
+    let (topology, hears) = (
+        cluster.topology(),
+        cluster.look(ClusterState::hears_any_node),
+    );
     let (myself, mut state) = (topology.node(topology.myself()).id, cluster.lock_shared());
-    let keys = (names.iter()).map(|name| (Kind::User, Bytes::copy_from_slice(name.as_ref())));
-    let keys = keys.filter(|key| state.catalogue().get(key).is_some());
-    let changes = keys.map(|key| {
-        (
-            key.clone(),
-            node.clients.acl.rules_of(&key.1).map(Bytes::from),
-        )
+    if is_on(node) {
+        edits::note_before_joining(node, &mut state, changes);
+        return Ok(());
+    }
+    let is_cut_off = state.has_not_heard && !hears && topology.nodes().count() > 1;
+    let only_revokes = is_cut_off
+        || (state.has_not_heard || state.doubts_password) && state.passwords.has_sharing_peer();
+    let changes = changes.filter_map(|(key, rules)| {
+        let shared = revocations::rules_of(state.catalogue(), &key)?;
+        match rules {
+            Some(own) if only_revokes => Some((key, Some(revocations::narrowed(&shared?, &own)?))),
+            rules => Some((key, rules)),
+        }
     });
     let changes = changes.collect();
     (state.record_without_grants(myself, changes)).map_err(unrecorded)

@@ -371,6 +371,13 @@ impl Edits {
         }
     }
 
+    /// Takes note of a command that has changed a user at this node alone. The passwords that it has removed stay revoked here.
+    pub fn note_local_command(&mut self, key: &Key, rules: Option<Bytes>) {
+        if *key != DEFAULT_USER {
+            self.follow(key, rules);
+        }
+    }
+
     /// The rules that a user with a line last had at this node.
     pub fn last_rules(&self, key: &Key) -> Option<&Bytes> {
         self.lines.get(key)?.last.as_ref()
