@@ -91,6 +91,20 @@ const CASES: &[&[(usize, &str)]] = &[
         (9, "XDEL k@ 1-1#"),
     ],
     &[
+        (1, "XADD k@ 1-1 f GONE@"),
+        (1, "XADD k@ 2-1 f KEPT"),
+        (1, "XADD k@ 3-1 f GONE@"),
+        (1, "XDEL k@ 1-1 3-1"),
+    ],
+    &[
+        (1, "XADD k@ 1-1 f GONE@"),
+        (1, "XADD k@ 2-1 f KEPT"),
+        (1, "MULTI"),
+        (1, "XTRIM k@ MAXLEN 1"),
+        (60, "XADD k@ 3-1# f KEPT"),
+        (1, "EXEC"),
+    ],
+    &[
         (1, "SET k@ KEPT"),
         (1, "SETRANGE k@ 20000 ________GONE@"),
         (1, "SETRANGE k@ 20000 KEPT____________"),

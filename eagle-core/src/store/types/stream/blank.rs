@@ -44,6 +44,13 @@ impl<'a> Node<'a> {
     }
 }
 
+/// Has the entries before `head` in a copy of a node erased after the commit, if the transaction may have trimmed them.
+pub(super) fn note_copied(writer: &mut PoolWriter<'_, '_>, at: u64, head: usize) {
+    if !writer.state.shortened.is_empty() {
+        writer.state.shortened.note(at, 0..head, erase_trimmed);
+    }
+}
+
 /// Erases the entries in a range of a node, as far as they are trimmed.
 fn erase_trimmed(reader: &Reader<'_>, at: u64, removed: Range<usize>) {
     let head = NodeHead::read(reader, at);

@@ -235,6 +235,7 @@ impl NodeHead {
             writer.fill(end, part);
             end += part.len() as u64;
         }
+        super::blank::note_copied(writer, at, self.state.head);
         Ok(at)
     }
 
