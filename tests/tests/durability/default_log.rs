@@ -156,7 +156,9 @@ fn a_full_disk_prevents_no_start_and_health_says_so() {
     };
     wait_until("health to report the files", LONG, is_failing);
     disk.empty();
-    server.client().call(&["BGREWRITEAOF"]).assert_no_error();
+    // The server's own next attempt may have begun.
+    let reply = server.client().call(&["BGREWRITEAOF"]);
+    assert!(reply.error().is_none_or(|it| it.contains("in progress")));
     wait_until("the files", LONG, || {
         !is_failing() && server.client().info("aof_rewrite_in_progress") == "0"
     });
@@ -207,4 +209,21 @@ fn existing_files_keep_their_name_and_their_owner() {
     assert_eq!(folder.items()[1].text(), "appendonlydir");
     cut_power_and_start(&mut owner);
     assert_eq!(keys(&owner), 3);
+}
+
+/// A start loads the append-only files, and not the snapshot.
+#[test]
+fn the_log_is_on_the_disk_when_a_snapshot_is() {
+    let server = plain().start();
+    let mut client = server.client();
+    client.call(&["SET", "key", "first"]).assert_ok();
+    wait_logged(&server);
+    for _ in 0..3 {
+        client.call(&["SET", "key", "later"]).assert_ok();
+        client.call(&["SAVE"]).assert_ok();
+        // In a transaction, WAITAOF does not wait.
+        let replies =
+            client.pipeline(&[vec!["MULTI"], vec!["WAITAOF", "1", "0", "0"], vec!["EXEC"]]);
+        assert_eq!(replies[2].items()[0].items()[0].int(), 1);
+    }
 }

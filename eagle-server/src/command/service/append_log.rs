@@ -15,6 +15,7 @@ use eagle_persist::encoder::Spelling;
 use eagle_persist::snapshot::{Form, Parts};
 use std::io;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// Directives that say how the file is written and synced.
 const TERMS: &[&str] = &[
@@ -209,6 +210,30 @@ fn end_of_files(node: &Node, place: &AofPlace) -> io::Result<Option<Resume>> {
     let names = identity.names();
     let histories: Vec<_> = names.map(|(id, end)| (id, end - 1)).collect();
     Resume::of(&node.keyspace, place, &manifest, &histories)
+}
+
+/// Waits until the files are synced up to now, as far as they work. A start prefers them to the server's own snapshot, so they must have all
+/// writes that it has.
+pub(super) fn catch_up(node: &Node) {
+    /// A full synchronisation may replace the stream meanwhile, and the disk may hang.
+    const WAIT_MAX: Duration = Duration::from_secs(10);
+    const LOOK: Duration = Duration::from_millis(1);
+    let (log, head, began) = (
+        &node.files.append_log,
+        node.keyspace.ring_head(),
+        Instant::now(),
+    );
+    while log
+        .on_disk
+        .position()
+        .is_some_and(|position| position < head)
+        && log.is_on()
+        && !log.is_failing()
+        && began.elapsed() < WAIT_MAX
+    {
+        log.sync_soon();
+        std::thread::sleep(LOOK);
+    }
 }
 
 /// Whether the server must not end yet: it has no persistent pool, and the first base is still being written.

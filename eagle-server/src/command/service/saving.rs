@@ -5,7 +5,7 @@ use crate::command::notify::clock::{CLOCK_MASK, idle_s, lfu_clock, lru_clock};
 use crate::command::request::errors::{self, CommandError};
 use crate::command::service::libraries::load_libraries;
 use crate::command::service::replication::ancestry;
-use crate::command::service::{own_files, pool_file};
+use crate::command::service::{append_log, own_files, pool_file};
 use crate::node::Node;
 use crate::repl::{Batch, Job, position_of};
 use eagle_base::clock::{steady_s, unix_ms};
@@ -106,6 +106,7 @@ pub(super) fn write(node: &Node, guard: SaveGuard<'_>, at_cut: impl FnOnce()) ->
     let failures = &node.stats.later_counts.failed_saves_in_a_row;
     match &written {
         Ok(()) => {
+            append_log::catch_up(node);
             failures.store(0, Relaxed);
             own_files::note_snapshot(node, &config, loads);
             own_files::stamp_snapshot(node);
