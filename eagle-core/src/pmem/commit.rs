@@ -97,7 +97,7 @@ impl Tx<'_> {
         self.lane.names_logged = savepoint.names_logged;
     }
 
-    /// Makes the transaction permanent. Cannot fail, but is unwound if it may have read an [unreadable](super::unreadable) page.
+    /// Makes the transaction permanent. Cannot fail, but is unwound if it may have read an unreadable page.
     pub fn commit(mut self) {
         self.mark.confirm();
         self.commit_in_place();

@@ -278,8 +278,10 @@ impl Job {
         let memory = &node.config.load().memory;
         let is_lfu = memory.maxmemory_policy.ranks_by_frequency();
         let is_awaited = node.is_compressor_awaited();
+        let is_urgent = is_urgent(node);
+        self.compressor.is_short_of_memory = is_urgent;
         let is_warm = |clock| match is_lfu {
-            _ if is_awaited => false,
+            _ if is_urgent => false,
             true if density.is_on() => density.score_by_age(clock) == 0,
             true => lfu_decayed(clock, now_ms, memory.lfu_decay_time) >= WARM_COUNTER_MIN,
             false => idle_s(clock, now_ms) == 0,

@@ -133,6 +133,65 @@ fn large_values_that_fit_compressed_are_not_refused() {
 }
 
 #[test]
+fn strings_that_grow_in_parts_fit_again_at_a_replica_and_after_a_load() {
+    let options = [
+        ("preset", "durable"),
+        ("maxmemory", "16mb"),
+        ("pool-size", "48mb"),
+        ("auto-aof-rewrite-percentage", "0"),
+        ("repl-diskless-sync-delay", "0"),
+    ];
+    let launch = || {
+        options
+            .iter()
+            .fold(Launch::eagledb(), |launch, (name, value)| {
+                launch.option(name, value)
+            })
+    };
+    let (mut primary, replica) = (launch().start(), launch().start());
+    follow(&replica, &primary);
+    let mut client = primary.client();
+    for number in 0..1000 {
+        let (text, bit) = (record(0, number).repeat(8), (number * 32_000).to_string());
+        let keys = Vec::from_iter((0..8).map(|key| [format!("log{key}"), format!("bits{key}")]));
+        let requests = keys
+            .iter()
+            .flat_map(|[log, bits]| [vec!["APPEND", log, &text], vec!["SETBIT", bits, &bit, "1"]]);
+        client.run_all(&Vec::from_iter(requests));
+    }
+    assert_same(&primary, &replica);
+    let peak = number(&mut replica.client(), "used_memory_peak");
+    assert!(peak < 32 << 20, "{peak}");
+    let data = digest(&primary);
+    assert!(primary.stop().success());
+    fs::remove_file(primary.dir().join("eagle.pool")).unwrap();
+    primary.start();
+    assert_eq!(digest(&primary), data);
+}
+
+#[test]
+fn a_cache_finds_the_few_long_values_of_a_hash_before_it_evicts() {
+    let server = Launch::eagledb()
+        .option("preset", "cache")
+        .option("maxmemory", "8mb")
+        .start();
+    let mut client = server.client();
+    for number in 0..200 {
+        let short = (1..300).flat_map(|field| [format!("{number}-{field}"), "x".to_owned()]);
+        let head = [
+            "HSET".to_owned(),
+            "hash".to_owned(),
+            number.to_string(),
+            record(0, number).repeat(200),
+        ];
+        client
+            .call(&Vec::from_iter(head.into_iter().chain(short)))
+            .assert_no_error();
+    }
+    assert_eq!(call(&mut client, "HLEN hash"), Reply::Int(60_000));
+}
+
+#[test]
 fn a_result_that_does_not_fit_plain_is_refused() {
     let server = launch("all").option("maxmemory", "8mb").start();
     let mut client = server.client();

@@ -147,6 +147,31 @@ fn the_check_of_a_move_counts_the_size_after_compression() {
 }
 
 #[test]
+fn the_check_of_a_move_counts_strings_of_some_megabytes_compressed_too() {
+    let old = Launch::redis()
+        .option("repl-diskless-sync-delay", "0")
+        .start();
+    for key in 0..4 {
+        let page = String::from_iter((0..3000).map(|at| text(0, 3000 * key + at, 20)));
+        assert!(page.len() > 3 << 20, "{}", page.len());
+        old.client()
+            .call(&["SET", &key.to_string(), &page])
+            .assert_ok();
+    }
+    let new = bounded(10 << 20, "allkeys-lru").start();
+    let said = admin::run(&[
+        "move",
+        "--from",
+        &old.address(),
+        "--to",
+        &new.address(),
+        "--check",
+    ])
+    .success();
+    assert!(!said.contains("may evict keys"), "{said}");
+}
+
+#[test]
 fn rebalancing_by_bytes_counts_compressed_sizes() {
     let cluster = Cluster::create(vec![launch(); 3]);
     let mut clients = [0, 1, 2].map(|node| cluster.nodes[node].client());

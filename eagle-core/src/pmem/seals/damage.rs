@@ -46,7 +46,7 @@ impl From<Damaged> for io::Error {
 
 /// Runs `work`, which is unwound if it needs damaged bytes of a pool. A commit is never unwound once it has taken effect.
 ///
-/// It also fails if a load on any thread has found a page [unreadable](crate::pmem::unreadable) meanwhile. The result of `work`, or its
+/// It also fails if a load on any thread has found a page unreadable meanwhile. The result of `work`, or its
 /// panic, may then come from zeros.
 #[inline(always)]
 pub fn try_undamaged<T>(work: impl FnOnce() -> T) -> Result<T, Damaged> {

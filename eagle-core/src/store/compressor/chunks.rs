@@ -39,6 +39,8 @@ pub(super) struct Visit {
     /// The last position at the start of the visit. A value that grows faster than the compressor works must not hold up the walk.
     last: Option<u128>,
     pub has_compressed: bool,
+    /// The members of a table that the visit has met, as long as none was long enough to be compressed.
+    pub short_members: Option<u64>,
     /// How often in a row the slot stayed locked.
     refusals: u32,
 }
@@ -51,6 +53,7 @@ impl Visit {
             next: Some(0),
             last: None,
             has_compressed: false,
+            short_members: Some(0),
             refusals: 0,
         }
     }

@@ -17,8 +17,10 @@ use crate::sync::scratch::ReadScope;
 /// A table with up to so many members counts as small.
 const SMALL_LEN_MAX: u64 = 4096;
 
-/// A visit ends at once if none of so many members is long, unless it must find each compressed one.
-const SAMPLES: usize = 32;
+/// A visit ends if it has met no long member in this share of the table, and among at least so many members. It goes on if it must find
+/// each compressed member, or if memory is short.
+const SAMPLED_SHARE: u64 = 16;
+const SAMPLES_MIN: u64 = 1024;
 
 /// Under one lock, a visit compresses about so many bytes at most.
 const LOCKED_BYTES_MAX: usize = 16 << 10;
@@ -44,14 +46,25 @@ impl Compressor {
         };
         let finds_all =
             (walk.is_proof || walk.aim == Aim::Expand) && keyspace.may_have_compressed_members();
-        if position == 0 && !finds_all && !table.has_among_first(&reader, SAMPLES, is_long) {
+        let samples = SAMPLES_MIN.max(table.len(&reader) / SAMPLED_SHARE);
+        if !finds_all
+            && !self.is_short_of_memory
+            && visit.short_members.is_some_and(|count| count >= samples)
+        {
             visit.next = None;
-            return table.len(&reader).min(SAMPLES as u64) as usize;
+            return 0;
         }
         let is_spared = is_in_use && table.len(&reader) <= SMALL_LEN_MAX;
         let compresses = walk.aim == Aim::Compress && keyspace.compression.takes(Content::Member);
         let (mut records, next) = table.scan_step(&reader, position);
         let (mut looks, mut bytes) = (records.len(), 0);
+        let are_short = || {
+            !records
+                .iter()
+                .any(|record| is_long(&Blob::of(&reader, *record)))
+        };
+        visit.short_members =
+            (visit.short_members.filter(|_| are_short())).map(|count| count + looks as u64);
         for record in &mut records {
             let (reader, _scope) = (view.reader(), ReadScope::begin());
             let blob = Blob::of(&reader, *record);

@@ -85,6 +85,8 @@ pub struct Compressor {
     hot: HashSet<u64>,
     hot_bytes: u64,
     has_gained: bool,
+    /// Makes the walk look for the last savings too.
+    pub is_short_of_memory: bool,
 }
 
 type Users = [u64; DICTIONARIES as usize + 1];

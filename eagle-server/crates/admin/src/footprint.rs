@@ -171,6 +171,15 @@ fn compressed(value: &Value<'_>, encoded: &[u8], shrinkage: &mut Shrinkage) -> O
             .chunks(CHUNK_BYTES)
             .map(|chunk| shrinkage.add([chunk].into_iter())))
         .sum(),
+        Value::PackedString(packed) => {
+            let (mut unpacking, mut chunk) = (packed.unpack(), Vec::new());
+            let add_next = |_| {
+                chunk.clear();
+                unpacking.append(CHUNK_BYTES, &mut chunk);
+                shrinkage.add([&chunk[..]].into_iter())
+            };
+            (0..packed.len()).step_by(CHUNK_BYTES).map(add_next).sum()
+        }
         Value::Hash(pairs) | Value::PackedHash(pairs) => {
             let parts = pairs
                 .iter()

@@ -41,10 +41,18 @@ impl Change<'_, '_> {
             Some(here) => (StringShape::read(&reader, &here.blob)?, Ttl::Keep),
             None => (StringShape::EMPTY, Ttl::Clear),
         };
-        if self.compressing(Content::StringChunk, false).is_some()
-            || self.keyspace.compresses_loaded()
-            || self.keeps_compressed(Content::StringChunk)
-        {
+        let compresses = match old {
+            StringShape::Large(large)
+                if large.len(&reader) / CHUNK_BYTES >= (at + bytes.len() as u64) / CHUNK_BYTES =>
+            {
+                self.compressing_changed(Content::StringChunk, true)
+                    .is_some()
+                    || self.keyspace.compresses_loaded()
+                        && self.compresses_closed(Content::StringChunk)
+            }
+            _ => self.compresses_closed(Content::StringChunk),
+        };
+        if compresses {
             self.writer.shrinker = Some(self.keyspace);
         }
         let mut digits = itoa::Buffer::new();
@@ -260,7 +268,9 @@ impl<'b> Patch<'b> {
         if compressed.is_some() && part.is_empty() && new_used == used {
             return Ok(());
         }
+        let is_closed = used < CHUNK_BYTES && new_used == CHUNK_BYTES;
         if compressed.is_some()
+            || is_closed && writer.shrinker.is_some()
             || overwritten > IN_PLACE_MAX
             || new_used > writer.block_bytes(chunk)
         {
