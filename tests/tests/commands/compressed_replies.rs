@@ -2,7 +2,7 @@
 
 use eagledb_tests::extremes::{scatter, words};
 use eagledb_tests::filling::call;
-use eagledb_tests::replicas::{assert_same, follow};
+use eagledb_tests::replicas::{LONG, assert_same, follow};
 use eagledb_tests::{Client, Launch, Reply, Server};
 
 /// EagleDB with every value compressed, and Redis.
@@ -24,9 +24,10 @@ impl Pair {
     }
 
     fn fill(&mut self, script: &str) {
-        self.clients
-            .iter_mut()
-            .for_each(|client| client.call(&["EVAL", script, "0"]).assert_no_error());
+        for client in &mut self.clients {
+            client.send(&["EVAL", script, "0"]).unwrap();
+            client.receive_within(LONG).unwrap().assert_no_error();
+        }
     }
 
     /// The line may have [repetitions](eagledb_tests::extremes).

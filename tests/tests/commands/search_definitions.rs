@@ -122,7 +122,8 @@ fn a_field_that_is_added_with_skipinitialscan_has_only_later_writes() {
         "
         FT.CREATE i SCHEMA t TAG => OK
         HSET a t x n 0 => :2
-        HSET b t x n 0 => :2",
+        HSET b t x n 0 => :2
+        FT.SEARCH i * LIMIT 0 0 => [:2]",
     );
     assert!(server.stop().success());
     server.start();
