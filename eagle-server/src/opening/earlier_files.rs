@@ -7,12 +7,27 @@ use super::{place, shm};
 use crate::command::saving;
 use eagle_base::config::Config;
 use eagle_persist::aof::{AofPlace, Manifest};
+use eagle_persist::disposal;
 use rustix::fs::{XattrFlags, getxattr, setxattr};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-/// Closes the files that the configuration names. Call it once the data are loaded, because it changes the files' ctime.
+/// A start may set a file aside as `<name>.<reason>-N`.
+const REASONS: [&str; 9] = [
+    "unused",
+    "new.unused",
+    "keeping.unused",
+    "unloaded",
+    "unclean",
+    "partial",
+    "damaged",
+    "replaced",
+    "replaced-ahead",
+];
+
+/// Closes the files that the configuration names, and those that were set aside from these names. Call it once the data are loaded, because
+/// it changes the files' ctime.
 pub(crate) fn close_earlier_files(config: &Config) {
     let dir = Path::new(&config.process.dir);
     // Servers that share a directory have different names for their snapshots.
@@ -22,10 +37,14 @@ pub(crate) fn close_earlier_files(config: &Config) {
     }
     let mut paths = vec![saving::file(config)];
     paths.extend(place::pool_file(config).map(shm::behind_links));
+    let log = AofPlace::of(config);
+    let names = paths.iter().map(PathBuf::as_path).chain([log.folder()]);
+    let aside = names.flat_map(|name| REASONS.map(|reason| disposal::numbered(name, reason)));
+    let aside = Vec::from_iter(aside.flatten());
+    paths.extend(aside);
     if config.cluster.cluster_enabled {
         paths.push(dir.join(&config.cluster.cluster_config_file));
     }
-    let log = AofPlace::of(config);
     if let Ok(Some(manifest)) = Manifest::read(&log) {
         paths.push(log.folder().to_owned());
         // Unused append-only files keep their ctime, by which a later start may judge them.

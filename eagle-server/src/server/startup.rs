@@ -9,6 +9,7 @@ use eagle_base::config::command_line::{
 };
 use eagle_base::config::discreet;
 use eagle_base::config::file::{self, ConfigError, Startup, Surroundings};
+use eagle_base::config::texts::Text;
 use eagle_base::log;
 use eagle_base::process::proc_title::ProcTitle;
 use eagle_core::process::title::TitleArea;
@@ -20,8 +21,6 @@ use std::process::{Command, ExitCode, Stdio};
 
 /// Set in the environment of a detached child, so that it does not detach again.
 const DETACHED: &str = "EAGLEDB_DETACHED";
-/// The environment variable with an installation's own defaults, as lines of a configuration file.
-const DEFAULTS: &str = "EAGLEDB_DEFAULTS";
 
 /// Entry point of the `eagledb` binary.
 pub fn main() -> ExitCode {
@@ -56,7 +55,9 @@ pub fn main() -> ExitCode {
     match Invocation::from_args(&words) {
         Invocation::Version => {
             let mut sources = Sources::from_args(&words[1..]);
-            sources.defaults = std::env::var_os(DEFAULTS).unwrap_or_default().into_vec();
+            sources.defaults = std::env::var_os(Text::DEFAULTS)
+                .unwrap_or_default()
+                .into_vec();
             // Scripts read the first line and close the pipe, which is no error.
             let text = version_text(&sources) + "\n";
             let _ = io::Write::write_all(&mut io::stdout(), text.as_bytes());
@@ -70,7 +71,9 @@ pub fn main() -> ExitCode {
         Invocation::CheckSystem => return admin::check_system(),
         Invocation::Run(mut sources) => {
             admin::end_with_parent();
-            sources.defaults = std::env::var_os(DEFAULTS).unwrap_or_default().into_vec();
+            sources.defaults = std::env::var_os(Text::DEFAULTS)
+                .unwrap_or_default()
+                .into_vec();
             // As in Redis, the process title has the program's path as it was given.
             let path = args.first().map_or(program, |path| path.to_string_lossy());
             return run(&path, &sources);
@@ -148,7 +151,15 @@ fn load(sources: &Sources) -> Result<Startup, ConfigError> {
         is_command: &command::is_declared,
         check_user: &check_user,
     };
-    file::load(sources, &mut around)
+    let startup = file::load(sources, &mut around)?;
+    command::default_password::watch_files(
+        sources,
+        &dir,
+        command::is_declared,
+        command::acl_catalogue(),
+        &startup,
+    );
+    Ok(startup)
 }
 
 /// Checks a `user` line. An error names the wrong rule by its number, since the rule may be a password.

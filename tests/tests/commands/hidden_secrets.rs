@@ -1,6 +1,6 @@
 //! No secret of the configuration reaches an error, the log or the process list.
 
-use eagledb_tests::admin::Running;
+use eagledb_tests::admin::{self, Running};
 use eagledb_tests::port::Port;
 use eagledb_tests::replicas::LONG;
 use eagledb_tests::server::run_to_exit;
@@ -111,6 +111,45 @@ fn a_wrong_line_is_named_without_the_new_name_of_a_command() {
     }
     let said = refusal("", &["--rename-command", "CONFG", "$"]);
     assert!(said.contains("No such command in rename-command"), "{said}");
+}
+
+#[test]
+fn a_password_after_the_address_of_a_primary_is_not_shown() {
+    for name in ["replicaof", "slaveof"] {
+        let said = refusal(&format!("{name} 127.0.0.1  1 $\n"), &["./a"]);
+        assert!(said.contains("127.0.0.1  1 (redacted)'"), "{said}");
+    }
+    refusal("", &["--replicaof", "127.0.0.1", "1", "$"]);
+    refusal("", &["--replicaof", "127.0.0.1 1 $"]);
+}
+
+#[test]
+fn a_tool_names_a_wrong_argument_without_its_secret() {
+    for (line, shown) in [
+        (
+            "move --from redis://default:$@127.0.0.1:1 --to 2",
+            "'redis://(redacted)'",
+        ),
+        ("cluster status redis://:$@127.0.0.1:1", "not a URL"),
+        ("cluster status -h redis://:$@127.0.0.1:1", "not a URL"),
+        ("cluster status 127.0.0.1:1,password=$", "'(redacted)'"),
+        ("cluster redis://:$@127.0.0.1:1", "'redis://(redacted)'"),
+        ("backup none :$@127.0.0.1:1", "not a URL"),
+        ("backup none -h redis://:$@127.0.0.1:1", "not a URL"),
+        ("cluster status --pass two $", "'(redacted)'"),
+        ("move --from 1 --to 2 --pass two $", "'(redacted)'"),
+        ("move --from 1 --to 2 --to-pass=two $", "'(redacted)'"),
+        ("cluster status --pass --$", "error"),
+        ("move --pass $ --from 1 --to 2 stray", "'stray'"),
+        ("move --pass $ --form 1", "'--form'"),
+    ] {
+        let line = line.replace('$', SECRET);
+        let said = admin::run(&Vec::from_iter(line.split(' '))).failure();
+        assert!(
+            !said.contains(SECRET) && said.contains(shown),
+            "{line}: {said}"
+        );
+    }
 }
 
 #[test]

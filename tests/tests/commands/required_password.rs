@@ -1,8 +1,9 @@
 //! `requirepass` applies, whatever else the files say of the default user, or the server does not start.
 
 use eagledb_tests::preset::Preset;
+use eagledb_tests::replicas::LONG;
 use eagledb_tests::sketches::must_run;
-use eagledb_tests::{Client, Launch, Server};
+use eagledb_tests::{Client, Launch, Server, wait_until};
 use std::fs;
 
 const PRESETS: [Preset; 3] = [Preset::None, Preset::Durable, Preset::Cache];
@@ -143,4 +144,94 @@ fn health_tells_of_saved_files_that_conflict() {
     assert!(!is_reported_after("CONFIG REWRITE"));
     restart_with(&mut server, |text| text);
     assert_only(&server, "second");
+}
+
+#[test]
+fn acl_load_refuses_a_file_with_a_former_password() {
+    for preset in PRESETS {
+        let mut server = with_acl_file(preset.launch(), "");
+        server.start();
+        let mut client = login(&server, "first").unwrap();
+        must_run(&mut client, "ACL SAVE");
+        must_run(&mut client, "CONFIG SET requirepass second");
+        let refusal = client.call(&["ACL", "LOAD"]).expect_error();
+        assert!(
+            refusal.contains("users.acl:1") && refusal.contains("requirepass"),
+            "{refusal}"
+        );
+        assert_only(&server, "second");
+        must_run(&mut client, "ACL SAVE");
+        must_run(&mut client, "ACL LOAD");
+        assert_only(&server, "second");
+    }
+}
+
+#[test]
+fn config_rewrite_copies_no_password_from_the_environment() {
+    let folder = tempfile::tempdir().unwrap();
+    let defaults = folder.path().join("defaults");
+    fs::write(&defaults, "requirepass first").unwrap();
+    let script = format!(
+        "EAGLEDB_DEFAULTS=$(cat {}) exec \"$0\" \"$@\"",
+        defaults.display()
+    );
+    let launch = Launch::eagledb().under(&["sh", "-c", &script]);
+    let mut server = launch.config_file("").start();
+    must_run(&mut login(&server, "first").unwrap(), "CONFIG REWRITE");
+    let text = fs::read_to_string(server.config_path()).unwrap();
+    assert!(!text.contains("first"), "{text}");
+    fs::write(&defaults, "requirepass second").unwrap();
+    restart_with(&mut server, |text| text);
+    assert_only(&server, "second");
+
+    let mut client = login(&server, "second").unwrap();
+    must_run(&mut client, "CONFIG SET requirepass third");
+    must_run(&mut client, "CONFIG REWRITE");
+    restart_with(&mut server, |text| text);
+    assert_only(&server, "third");
+}
+
+#[test]
+fn health_follows_edits_of_the_files() {
+    let mut server = with_acl_file(Launch::eagledb(), "user default on >first ~* &* +@all\n");
+    server.start();
+    let mut client = login(&server, "first").unwrap();
+    let mut wait_conflict = |is_expected: bool| {
+        let mut health = String::new();
+        wait_until("health to follow the files", LONG, || {
+            health = client.call(&["INFO", "health"]).text();
+            health.contains("password_conflict") == is_expected
+        });
+        health
+    };
+    let configure = |text: &str| fs::write(server.config_path(), text).unwrap();
+    configure("aclfile users.acl\n\nrequirepass second\n");
+    let health = wait_conflict(true);
+    assert!(
+        health.contains("redis.conf:3") && health.contains("users.acl:1"),
+        "{health}"
+    );
+    fs::write(server.dir().join("users.acl"), "user default on >second\n").unwrap();
+    wait_conflict(false);
+
+    configure("requirepass second\nuser default on >third\n");
+    wait_conflict(true);
+    configure("aclfile users.acl\nrequirepass second\n");
+    wait_conflict(false);
+}
+
+#[test]
+fn health_is_silent_after_a_change_by_command_and_in_the_file() {
+    let mut server = with_acl_file(Launch::eagledb(), "");
+    server.start();
+    let mut client = login(&server, "first").unwrap();
+    must_run(&mut client, "CONFIG SET requirepass second");
+    fs::write(
+        server.config_path(),
+        "aclfile users.acl\nrequirepass second\n",
+    )
+    .unwrap();
+    must_run(&mut client, "ACL SAVE");
+    let health = client.call(&["INFO", "health"]).text();
+    assert!(!health.contains("password_conflict"), "{health}");
 }

@@ -198,6 +198,25 @@ fn only_the_first_start_closes_files_and_only_those_in_use() {
 }
 
 #[test]
+fn the_first_start_closes_the_snapshot_that_it_sets_aside() {
+    let launch = with_usual_umask(Launch::redis()).option("appendonly", "yes");
+    let mut redis = launch.start();
+    for line in ["SET a 1", "SAVE", "SET b 2"] {
+        call(&mut redis.client(), line).assert_ok();
+    }
+    assert!(redis.stop().success());
+    let launch = with_usual_umask(Preset::None.launch()).option("appendonly", "yes");
+    let mut server = launch.settle();
+    for name in ["dump.rdb", "appendonlydir"] {
+        fs::rename(redis.dir().join(name), server.dir().join(name)).unwrap();
+    }
+    server.start();
+    assert!(server.stop().success());
+    assert_eq!(mode(&server.dir().join("dump.rdb.unused-1")), 0o640);
+    assert_eq!(open_paths(&server), Vec::<PathBuf>::new());
+}
+
+#[test]
 fn the_operators_files_keep_their_owner_group_and_mode() {
     const OWNER: u32 = 4001;
     const GROUP: u32 = 4002;

@@ -98,11 +98,14 @@ pub(super) fn newly_missing<'u>(
 /// - The roles that `is_kept` names stay, unless the file defines them.
 /// - It refuses a file that would leave a user with a missing role, unless that user lacks the role already.
 /// - It never leaves the default user without a password if there is a `requirepass`.
+/// - It refuses a file that gives the default user another password than `requirepass`, unless `is_default_shared`. The caller then applies
+///   the cluster's rules for that user.
 pub fn reload(
     acl: &Acl,
     path: &str,
     all_channels: bool,
     requirepass: &[u8],
+    is_default_shared: bool,
     is_kept: impl Fn(&[u8]) -> bool,
     changed: impl FnMut(&Arc<Identity>, &User, &User),
 ) -> Result<Vec<Arc<Identity>>, Vec<u8>> {
@@ -118,6 +121,11 @@ pub fn reload(
     let stock = || (0, User::all_powerful(acl.catalogue()));
     let (line, default) = (contents.users.entry(b"default"[..].into())).or_insert_with(stock);
     match default.fit(requirepass) {
+        Fit::OtherPassword if !is_default_shared => {
+            let why = "the user 'default' has another password than 'requirepass'. Correct or remove that line, or set the wanted \
+                       password with CONFIG SET requirepass";
+            return Err(format!("{path}:{line}: {why}").into_bytes());
+        }
         Fit::Agrees | Fit::OtherPassword => {}
         Fit::Open => default.set_password(acl.setting(all_channels), requirepass),
         Fit::OpenInPart => {

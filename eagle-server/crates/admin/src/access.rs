@@ -267,13 +267,16 @@ fn answers_without_tls(address: SocketAddr) -> bool {
     }
 }
 
+/// The options whose value is a password.
+pub const PASSWORD_OPTIONS: [&str; 4] = ["-a", "--pass", "--to-pass", "--sentinel-pass"];
+
 /// Takes passwords out of the command line that `ps` shows. Call it while the process has one thread.
 pub fn hide_passwords(args: &[OsString]) {
     let words: Vec<_> = args.iter().map(|word| word.to_string_lossy()).collect();
     // A password may also be among the server options after `--`, or in the command after `--restart`.
     let may_lead_to_one = |word: &str| {
-        let names = ["-a", "--pass", "--to-pass", "--sentinel-pass", "--restart"];
-        word == "--" || names.iter().any(|name| word.starts_with(name))
+        let mut names = PASSWORD_OPTIONS.iter().chain(&["--restart"]);
+        word == "--" || names.any(|name| word.starts_with(name))
     };
     if let Some(first) = words.iter().position(|word| may_lead_to_one(word))
         && let Ok(mut title) = TitleArea::claim()

@@ -1,8 +1,10 @@
 //! The command line of the administrative commands, and help for users who mistype it.
 
+use crate::access::PASSWORD_OPTIONS;
 use crate::{archive, backup, cluster, comparison, moving, pool, seed, standby};
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, CommandFactory, FromArgMatches, Parser, Subcommand};
+use eagle_base::config::discreet;
 use std::ffi::OsString;
 
 /// The options that the server takes in place of a configuration, without their dashes.
@@ -84,7 +86,49 @@ pub fn parse(args: &[OsString]) -> Topic {
     {
         clap::Error::raw(ErrorKind::UnknownArgument, NO_HOST).exit();
     }
-    error.exit()
+    without_secrets(error, args).exit()
+}
+
+/// Hides the argument that `error` quotes, if that may be a password or contain one.
+fn without_secrets(mut error: clap::Error, args: &[OsString]) -> clap::Error {
+    let kind = match error.kind() {
+        ErrorKind::UnknownArgument => ContextKind::InvalidArg,
+        ErrorKind::InvalidSubcommand => ContextKind::InvalidSubcommand,
+        _ => ContextKind::InvalidValue,
+    };
+    // An empty value stands for a missing one.
+    if let Some(ContextValue::String(quoted)) = error.get(kind)
+        && !quoted.is_empty()
+        && let Some(shown) = match may_be_password(quoted, args) {
+            true => Some(discreet::HIDDEN.to_owned()),
+            false => discreet::argument(quoted),
+        }
+    {
+        error.insert(kind, ContextValue::String(shown));
+        // A tip repeats the argument.
+        error.remove(ContextKind::Suggested);
+    }
+    error
+}
+
+/// Whether `quoted` stands between an option for a password and the next option, as the rest of a password with a space does.
+fn may_be_password(quoted: &str, args: &[OsString]) -> bool {
+    let words = Vec::from_iter(args.iter().map(|word| word.to_string_lossy()));
+    words.iter().enumerate().any(|(at, word)| {
+        let Some(value) = PASSWORD_OPTIONS
+            .iter()
+            .find_map(|name| word.strip_prefix(name))
+        else {
+            return false;
+        };
+        let mut later = words[at + 1..].iter();
+        // The password itself may begin with a dash. Then only its beginning is quoted, as an unknown option.
+        let is_start = value.is_empty() && later.next().is_some_and(|it| it.starts_with(quoted));
+        is_start
+            || later
+                .take_while(|it| !it.starts_with('-'))
+                .any(|it| it == quoted)
+    })
 }
 
 fn try_parse(args: &[OsString]) -> Result<Cli, clap::Error> {

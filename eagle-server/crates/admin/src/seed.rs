@@ -79,7 +79,7 @@ impl FromStr for Host {
 
     fn from_str(text: &str) -> Result<Host, &'static str> {
         // An IPv6 address has several colons, and needs brackets before a port.
-        match text.matches(':').count() == 1 || text.contains("]:") {
+        match text.matches(':').count() == 1 || text.contains("]:") || text.contains(['/', '@']) {
             true => text.parse().map(Host::WithPort),
             false => Ok(Host::Alone(text.to_owned())),
         }

@@ -37,7 +37,9 @@ fn harmless_len(line: &[u8], is_option: bool) -> usize {
         let comment = rest.iter().position(|byte| *byte == b'#');
         // A URL may have a password before its host.
         let url = memchr::memmem::find(rest, b"://").map(|at| at + 3);
-        let ends = [comment.map(|at| at + 1), url, secret_start(rest)];
+        // Other programs take the password after the primary's host and port.
+        let address = matches!(&name[..], b"replicaof" | b"slaveof").then(|| words_len(rest, 2));
+        let ends = [comment.map(|at| at + 1), url, address, secret_start(rest)];
         return end + ends.into_iter().flatten().min().unwrap_or(rest.len());
     }
     if matches!(&name[..], b"user" | b"role" | b"loadmodule") {
@@ -63,6 +65,16 @@ fn harmless_len(line: &[u8], is_option: bool) -> usize {
         true => end,
         false => 0,
     }
+}
+
+/// The length of the first `count` words of `text`, with the blanks around them.
+fn words_len(text: &[u8], count: usize) -> usize {
+    let is_start =
+        |at: &usize| text[at - 1].is_ascii_whitespace() && !text[*at].is_ascii_whitespace();
+    (1..text.len())
+        .filter(is_start)
+        .nth(count)
+        .unwrap_or(text.len())
 }
 
 fn name_len(text: &[u8]) -> usize {
@@ -104,6 +116,16 @@ pub fn before_secret(text: &str) -> Option<String> {
         "{} {HIDDEN}",
         &text[..secret_start(text.as_bytes())?]
     ))
+}
+
+/// An argument of a tool without its secret. `None` unless it looks like a URL or a connection string with a password.
+pub fn argument(word: &str) -> Option<String> {
+    let scheme = word.split_once("://").map(|(scheme, _)| scheme);
+    let shown = scheme.filter(|it| name_len(it.as_bytes()) == it.len());
+    word.contains(['@', '=']).then(|| match shown {
+        Some(scheme) => format!("{scheme}://{HIDDEN}"),
+        None => HIDDEN.to_owned(),
+    })
 }
 
 /// The name at the start of `text`, without rules that a wrong separator has joined to it. It is empty if a password stands in its place.

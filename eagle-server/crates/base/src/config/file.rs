@@ -128,6 +128,13 @@ impl std::error::Error for ConfigError {}
 
 /// Reads the configuration from `sources`.
 pub fn load(sources: &Sources, around: &mut Surroundings<'_>) -> Result<Startup, ConfigError> {
+    let startup = preview(sources, around)?;
+    check_whole(&startup.config)?;
+    Ok(startup)
+}
+
+/// Like [`load`], but without the last checks, which create the log file.
+pub fn preview(sources: &Sources, around: &mut Surroundings<'_>) -> Result<Startup, ConfigError> {
     let mut texts = Texts::default();
     let mut text = Vec::new();
     let mut file = None;
@@ -152,7 +159,7 @@ pub fn load(sources: &Sources, around: &mut Surroundings<'_>) -> Result<Startup,
             .push(Text::new("standard input", false, &input));
     }
     texts.others.extend([
-        Text::new("EAGLEDB_DEFAULTS", false, &sources.defaults),
+        Text::new(Text::DEFAULTS, false, &sources.defaults),
         Text::new(Text::OPTIONS, false, &sources.options),
     ]);
     let mut loader = Loader {
@@ -193,7 +200,6 @@ pub fn load(sources: &Sources, around: &mut Surroundings<'_>) -> Result<Startup,
     }
     config.is_appendonly_implied = config.persistence.appendonly && !named.contains(&"appendonly");
     config.settle();
-    check_whole(config)?;
     Ok(startup)
 }
 

@@ -89,13 +89,13 @@ fn rewritten(
         .for_each(|directive| page.put(directive.name, Vec::new(), false));
     for directive in others_first.into_iter().chain(late) {
         let mut lines = config.lines(directive, &default);
-        // A copy of an included password would outlast its change in the included file.
+        // A copy of a password would outlast its change in an included file or in the environment.
         if let ([line], "requirepass" | "masterauth") = (&mut lines[..], directive.name) {
             let own = [directive.name.as_bytes(), b" ", &line.words].concat();
             let of = |text: &Text| text.directives.get(directive.name.as_bytes()).copied();
-            let files = others.iter().filter(|text| text.is_file);
-            let included = files.rev().find_map(of);
-            line.forced &= included != of(&Text::new("", false, &own));
+            let lasts = |text: &&Text| text.is_file || text.name == Path::new(Text::DEFAULTS);
+            let given = others.iter().filter(lasts).rev().find_map(of);
+            line.forced &= given != of(&Text::new("", false, &own));
         }
         page.put(directive.name, lines, forces_all);
     }

@@ -70,6 +70,8 @@ pub struct Text {
 impl Text {
     /// The name of the command line.
     pub const OPTIONS: &str = "the command line";
+    /// The name of the environment variable with an installation's own defaults, as lines of a configuration file.
+    pub const DEFAULTS: &str = "EAGLEDB_DEFAULTS";
 
     /// For lines of a configuration.
     pub fn new(name: impl Into<PathBuf>, is_file: bool, bytes: &[u8]) -> Text {

@@ -3,7 +3,7 @@
 use super::{cpu, examine, is_nearly_gone};
 use crate::command::service::replication::{ancestry, kept_copy};
 use crate::command::service::{
-    foreign_keys, leftovers, pool_file, saving, unclean_pool, unused_pools,
+    default_password, foreign_keys, leftovers, pool_file, saving, unclean_pool, unused_pools,
 };
 use crate::node::Node;
 use eagle_base::clock::steady_ms;
@@ -58,6 +58,7 @@ pub fn watch(node: &Node, stop: &AtomicBool) {
             .store(written, Ordering::Relaxed);
         measure_anew(node);
         foreign_keys::measure(node);
+        default_password::read_changed_files();
         cpu.renew(node);
         if let Err(Errno::MFILE | Errno::NFILE) = eventfd(0, EventfdFlags::CLOEXEC) {
             node.stats.measured.descriptor_shortage().note(steady_ms());

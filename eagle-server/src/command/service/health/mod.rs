@@ -253,10 +253,10 @@ fn audit_lost(_: &Case<'_>) -> Option<Finding> {
     Some(Finding::warning(Reason::AuditLost, crate::audit::loss()?))
 }
 
-fn password_conflict(_: &Case<'_>) -> Option<Finding> {
+fn password_conflict(case: &Case<'_>) -> Option<Finding> {
     let detail = format!(
         "The next start will fail: {}",
-        super::default_password::saved_conflict()?
+        super::default_password::next_conflict(case.config)?
     );
     Some(Finding::warning(Reason::PasswordConflict, detail))
 }
