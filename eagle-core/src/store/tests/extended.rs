@@ -151,7 +151,7 @@ fn a_pool_that_this_program_would_misread_is_refused_by_name_and_stays_closed() 
             name,
             "does not know: newtype (subtype 63)",
         ),
-        (0, 11, "layout version 11"),
+        (0, 12, "layout version 12"),
     ] {
         let folder = tempfile::tempdir().unwrap();
         let options = |boot| PoolOptions {

@@ -9,6 +9,7 @@
 use crate::client::Client;
 use crate::outcome::{Failure, fail, say, warn};
 use crate::peer::{Peer, items_of, strings_of};
+use crate::waiting::wait_for;
 use eagle_base::config::directive::{self, Flags};
 use eagle_base::config::texts::ROLE;
 use eagle_base::config::topic::sharing::why_per_node;
@@ -16,6 +17,10 @@ use eagle_cluster::sharing::Kind;
 use eagle_core::resp::Reply;
 use std::collections::BTreeMap;
 use std::io;
+use std::time::Duration;
+
+/// A restarted node grants nothing until it has heard from the cluster, which may take some seconds.
+const HEARING_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Directives that depend on the node's role in the cluster, and are not restored.
 const OF_ROLE: [&[u8]; 2] = [b"replicaof", b"slaveof"];
@@ -153,7 +158,17 @@ impl Carried {
         for (name, words) in requests {
             let name = name.escape_ascii().to_string();
             // The reply is not shown: it may quote a rule with a password hash.
-            if node.try_call(&words)?.is_err() {
+            let is_taken = wait_for(
+                "the node to take its users",
+                HEARING_WAIT_MAX,
+                || match node.try_call(&words)? {
+                    Err(refusal) if refusal.starts_with("TRYAGAIN") => {
+                        fail(format!("{} has not heard from the cluster", node.address))
+                    }
+                    reply => Ok(reply.is_ok()),
+                },
+            )?;
+            if !is_taken {
                 return fail(format!(
                     "the restart has changed the user {name} at {}, which refuses the earlier rules",
                     node.address
