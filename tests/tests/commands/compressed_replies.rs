@@ -77,7 +77,8 @@ fn sort_keeps_the_order_of_equal_weights_across_runs() {
     let server = Launch::eagledb().start();
     let mut client = server.client();
     let fill = "for i = 1, 80000 do redis.call('RPUSH', 'l', i) if i % 3 > 0 then redis.call('SET', 'w' .. i, string.rep('x', 30 * (i % 3 - 1) + 1)) end end";
-    client.call(&["EVAL", fill, "0"]).assert_no_error();
+    client.send(&["EVAL", fill, "0"]).unwrap();
+    client.receive_within(LONG).unwrap().assert_no_error();
     let mut expected = Vec::from_iter(1..=80_000);
     expected.sort_by_key(|number| number % 3);
     for (start, count) in [(0, 80_000), (0, 100), (53_300, 100)] {
