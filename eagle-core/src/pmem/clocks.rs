@@ -5,6 +5,8 @@
 //! cell can be prefetched together. A cell is empty from the allocation of its block until the block's first use. During that time, the
 //! access time that is stored inside the block applies.
 //!
+//! The cells may have a limit. A page that gets none for that reason has one *shared* access time, which is the latest of all its blocks.
+//!
 //! Cells can be [`saved`] and restored later. In between, a block may have been reused for another key. To detect that, each cell has a
 //! *tag*: a hash of the access time that is stored inside its block. A cell whose tag does not match counts as empty.
 
@@ -33,6 +35,8 @@ fn tag(stored: u32) -> u32 {
     stored.wrapping_mul(0x9e37_79b1) & !CLOCK_MASK | FILLED
 }
 
+const UNLIMITED: u64 = u64::MAX;
+
 const CELL_BYTES: u64 = size_of::<AtomicU32>() as u64;
 
 /// The number of access-time cells that a page needs if its blocks have `block_bytes` bytes. All blocks of one page give the same result.
@@ -49,6 +53,8 @@ struct PageCells {
     /// Null, or from a box of `count` cells.
     first: AtomicPtr<AtomicU32>,
     count: AtomicU32,
+    /// Zero, or the shared access time with `FILLED`.
+    shared: AtomicU32,
 }
 
 impl PageCells {
@@ -77,6 +83,7 @@ impl PageCells {
     /// # Safety
     /// Nobody uses a cell of the page, or gives it cells meanwhile.
     unsafe fn free(&self) -> u64 {
+        self.shared.store(0, Ordering::Relaxed);
         let first = self.first.swap(ptr::null_mut(), Ordering::AcqRel);
         if first.is_null() {
             return 0;
@@ -94,9 +101,11 @@ pub struct Clocks {
     geometry: Geometry,
     /// The number of pages that the heap can reach.
     pages: u32,
-    /// Made with the first cell: without an eviction policy that needs clocks, every function here ends at this test.
+    /// Made with the first cell.
     chunks: OnceLock<Box<[Chunk]>>,
     bytes: AtomicU64,
+    /// The limit for `bytes`, or `UNLIMITED`.
+    bytes_max: AtomicU64,
     /// A thread must hold this lock to add or free cells. It must also hold the lock to use the cells of a page that may have no allocated
     /// block, because such cells could be freed at any time.
     changing: Mutex<()>,
@@ -109,6 +118,7 @@ impl Clocks {
             pages,
             chunks: OnceLock::new(),
             bytes: AtomicU64::new(0),
+            bytes_max: AtomicU64::new(UNLIMITED),
             changing: Mutex::new(()),
         }
     }
@@ -145,12 +155,42 @@ impl Clocks {
         self.address(at).map(|cell| unsafe { &*cell })
     }
 
-    /// Gives cells to the page of a busy block of `block_bytes`, unless another thread is faster.
+    /// Gives cells to the page of a busy block of `block_bytes`, unless another thread is faster. At the limit, the page shares `clock`.
     #[cold]
-    fn add_cells(&self, at: Offset, block_bytes: u64) {
-        if let Some(page) = self.geometry.page_of(at) {
+    fn add_cells(&self, at: Offset, block_bytes: u64, clock: u32) {
+        let Some(page) = self.geometry.page_of(at) else {
+            return;
+        };
+        if self.bytes.load(Ordering::Relaxed) < self.bytes_max.load(Ordering::Relaxed) {
             self.cells_of(page, cell_count(block_bytes), &self.changing.lock());
+        } else {
+            self.listed(page)
+                .shared
+                .store(clock | FILLED, Ordering::Relaxed);
         }
+    }
+
+    /// The entry of a page, which is made if there is none.
+    fn listed(&self, page: u32) -> &PageCells {
+        let chunks = self.chunks.get_or_init(|| {
+            let count = (self.pages as usize).div_ceil(CHUNK_PAGES);
+            (0..count).map(|_| Chunk::new()).collect()
+        });
+        let chunk = chunks[page as usize / CHUNK_PAGES]
+            .get_or_init(|| (0..CHUNK_PAGES).map(|_| PageCells::default()).collect());
+        &chunk[page as usize % CHUNK_PAGES]
+    }
+
+    /// The shared access time of a block's page, if it is later than `stored`.
+    #[inline]
+    fn shared(&self, at: Offset, stored: u32) -> Option<u32> {
+        let shared = self
+            .page(self.geometry.page_of(at)?)?
+            .shared
+            .load(Ordering::Relaxed);
+        let is_later = || shared.wrapping_sub(stored) & CLOCK_MASK <= CLOCK_MASK / 2;
+        (shared != 0 && is_later() && self.bytes_max.load(Ordering::Relaxed) != UNLIMITED)
+            .then_some(shared & CLOCK_MASK)
     }
 
     /// The cells of a page. Allocates `count` cells if the page has none yet.
@@ -160,13 +200,7 @@ impl Clocks {
         count: u32,
         changing: &'g MutexGuard<'_, ()>,
     ) -> &'g [AtomicU32] {
-        let chunks = self.chunks.get_or_init(|| {
-            let count = (self.pages as usize).div_ceil(CHUNK_PAGES);
-            (0..count).map(|_| Chunk::new()).collect()
-        });
-        let chunk = chunks[page as usize / CHUNK_PAGES]
-            .get_or_init(|| (0..CHUNK_PAGES).map(|_| PageCells::default()).collect());
-        let cells = &chunk[page as usize % CHUNK_PAGES];
+        let cells = self.listed(page);
         if cells.all(changing).is_empty() {
             let fresh: Box<[AtomicU32]> = (0..count).map(|_| AtomicU32::new(0)).collect();
             cells.count.store(count, Ordering::Relaxed);
@@ -222,9 +256,16 @@ impl Pool {
     /// was allocated. `stored` is the access time that is stored inside the block itself.
     #[inline]
     pub(crate) fn clock(&self, at: Offset, stored: u32) -> Option<u32> {
+        let clocks = &self.heap().clocks;
         // SAFETY: the pin keeps the block busy.
-        let cell = unsafe { self.heap().clocks.cell(at) }?.load(Ordering::Relaxed);
-        Some(cell ^ tag(stored)).filter(|clock| *clock <= CLOCK_MASK)
+        let cell =
+            unsafe { clocks.cell(at) }.map(|cell| cell.load(Ordering::Relaxed) ^ tag(stored));
+        (cell.filter(|clock| *clock <= CLOCK_MASK)).or_else(|| clocks.shared(at, stored))
+    }
+
+    /// Sets or lifts the limit for the bytes of all cells.
+    pub(crate) fn limit_clocks(&self, bytes_max: Option<u64>) {
+        (self.heap().clocks.bytes_max).store(bytes_max.unwrap_or(UNLIMITED), Ordering::Relaxed);
     }
 
     /// Records the 24-bit access time `clock` for the block at `at`, in the block's cell outside the pool. `stored` is the access time that
@@ -235,7 +276,7 @@ impl Pool {
         // SAFETY: the pin keeps the block busy.
         let find = || unsafe { clocks.cell(at) };
         let cell = find().or_else(|| {
-            clocks.add_cells(at, self.heap().block(at).bytes());
+            clocks.add_cells(at, self.heap().block(at).bytes(), clock);
             find()
         });
         if let Some(cell) = cell {

@@ -1,7 +1,7 @@
 //! Preserves the access times of keys across restarts and failovers. They are saved to a file beside the pool, and a replica copies them
 //! from its primary.
 //!
-//! The saved and the copied access times are only hints for eviction. So the file is not synced, and no failure here stops the server.
+//! The saved and the copied access times are only hints. So the file is not synced, and no failure here stops the server.
 
 use crate::command::evict::clocks;
 use crate::memory::density::key_count;
@@ -92,12 +92,12 @@ pub(super) fn keep_file(node: &Node, stop: &AtomicBool) {
     let Some(path) = file(node) else {
         return;
     };
-    let restored = clocks::are_needed(node).then(|| try_undamaged(|| restore(node, &path)));
+    let restored = try_undamaged(|| restore(node, &path));
     node.storage
         .pressure
         .awaits_access_times
         .store(false, Relaxed);
-    if let Some(Ok(Err(error))) = restored
+    if let Ok(Err(error)) = restored
         && error.kind() != ErrorKind::NotFound
     {
         tracing::info!(
@@ -117,7 +117,7 @@ pub(super) fn keep_file(node: &Node, stop: &AtomicBool) {
             );
         }
     };
-    let is_wanted = || clocks::are_needed(node) && node.keyspace.clock_bytes() > 0;
+    let is_wanted = || node.keyspace.clock_bytes() > 0;
     while progress::goes_on(stop) {
         if is_wanted() && schedule.begins(node) {
             try_save();

@@ -54,11 +54,12 @@ const HURRIED_WALKS: u32 = 3;
 /// Eviction no longer waits for the compressor after so many steps without a gain, which look at a quarter of a million keys.
 const FRUITLESS_STEPS_MAX: u32 = 512;
 
-/// The period over which reads of compressed values are counted. Values with many reads in a period are then kept uncompressed for a
-/// while, up to a fixed share of the data.
+/// The period over which reads of compressed values are counted. Values in use are then kept uncompressed for a while, as long as
+/// 1/`FREE_SHARE` of `maxmemory` stays free. Beyond that, they may take 1/`HOT_SHARE` of the data.
 const READS_PERIOD: Duration = Duration::from_secs(1);
 const HOT_TIME: Duration = Duration::from_secs(60);
 const HOT_SHARE: u64 = 32;
+const FREE_SHARE: u64 = 4;
 
 /// A key with at least this LFU counter counts as frequently used (*warm*), and is not compressed. It takes a few hundred accesses to reach
 /// this value.
@@ -201,16 +202,21 @@ impl Job {
         if self.reads_at.elapsed() >= READS_PERIOD {
             self.reads_at = Instant::now();
             let (config, used) = (node.config.load(), node.data_bytes());
-            // Frequently read values are decompressed. Give them at most half of the free memory, so that writes still find room.
-            let room = match config.memory.maxmemory {
-                limit @ 1.. if !can_evict(node, &config) => limit.saturating_sub(used),
-                _ => u64::MAX,
+            // Values in use are decompressed. Leave a margin, so that writes still find room. A full cache evicts a few keys for them.
+            let (limit, free) = (config.memory.maxmemory, node.keyspace.headroom().free / 2);
+            let room = match limit {
+                0 => free,
+                _ => free.min((limit - limit / FREE_SHARE).saturating_sub(used)),
             };
-            let room = room.min(node.keyspace.headroom().free) / 2;
+            let allowed = match limit == 0 || can_evict(node, &config) {
+                true => free,
+                false => free.min(limit.saturating_sub(used) / 2),
+            };
             self.compressor.expand_hot(
                 &node.keyspace,
                 &mut self.worker,
-                room.min(used / HOT_SHARE),
+                room,
+                allowed.min(used / HOT_SHARE),
             );
         }
     }
@@ -284,7 +290,8 @@ impl Job {
             _ if is_urgent => false,
             true if density.is_on() => density.score_by_age(clock) == 0,
             true => lfu_decayed(clock, now_ms, memory.lfu_decay_time) >= WARM_COUNTER_MIN,
-            false => idle_s(clock, now_ms) == 0,
+            // The clock counts whole seconds, so 1 may stand for a moment.
+            false => idle_s(clock, now_ms) <= 1,
         };
         // Hold the training lock, because any step of the compressor may train a compression dictionary.
         let _training = node.storage.compression.training.lock();

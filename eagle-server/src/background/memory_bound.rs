@@ -3,6 +3,7 @@
 
 use super::placement::Placement;
 use super::residence::Residence;
+use crate::command::evict::clocks;
 use crate::command::headroom;
 use crate::node::Node;
 use eagle_base::process::affinity::Work;
@@ -35,6 +36,10 @@ const MARGIN_BYTES: (u64, u64) = (24 << 20, 2 << 30);
 /// A cache stays fully in memory, without paging to disk, if it leaves 1/`CACHE_MARGIN_SHARE` of the available memory free. Other servers
 /// need a larger margin.
 const CACHE_MARGIN_SHARE: u64 = 32;
+
+/// Unless eviction needs them, the access times of single keys take at most one part in this many of the limit. Those of a paged pool could
+/// otherwise outgrow the memory.
+const CLOCKS_SHARE: u64 = 8;
 
 /// Sweeps start when resident memory is within one part in this many of the limit.
 const LEAD_SHARE: u64 = 16;
@@ -132,6 +137,8 @@ impl<'n> Keeper<'n> {
         }
         let (bound, pool) = (paging.bytes_max.load(Relaxed), keyspace.usage().pages);
         self.placement.follow(self.node, bound);
+        let is_bounded = bound != 0 && !clocks::are_needed(self.node);
+        keyspace.limit_clocks(is_bounded.then_some(bound / CLOCKS_SHARE));
         let is_on = keyspace.is_paging();
         // Paging ends at a smaller size than it starts at; otherwise a single key could toggle it.
         let is_wanted = bound != 0 && pool > if is_on { bound / 4 * 3 } else { bound };

@@ -238,3 +238,44 @@ fn generated_commands_treat_compressed_collections_like_plain_ones() {
     assert_same(&compressed, &plain);
     assert_same(&compressed, &copy);
 }
+
+#[test]
+fn values_that_are_read_now_and_then_become_plain() {
+    const COUNT: u64 = 1000;
+    for preset in ["durable", "cache"] {
+        let server = Launch::eagledb()
+            .option("preset", preset)
+            .option("maxmemory", "64mb")
+            .start();
+        let mut client = server.client();
+        let write = |number| {
+            [
+                "HSET".to_owned(),
+                format!("h{number}"),
+                "job".to_owned(),
+                record(0, number),
+            ]
+            .to_vec()
+        };
+        client.run_all(&Vec::from_iter((0..3 * COUNT).map(write)));
+        wait_figure(&mut client, "compression_collections", |count| {
+            count == 3 * COUNT
+        });
+        let reads = Vec::from_iter(
+            (0..COUNT).map(|number| ["HLEN".to_owned(), format!("h{number}")].to_vec()),
+        );
+        let sizes = Vec::from_iter((0..COUNT).map(|number| {
+            ["DEBUG", "STORED-BYTES", &format!("h{number}")]
+                .map(str::to_owned)
+                .to_vec()
+        }));
+        wait_until("the values to be expanded", LONG, || {
+            client.run_all(&reads);
+            client
+                .pipeline(&sizes)
+                .iter()
+                .all(|bytes| bytes.int() > 500)
+        });
+        assert!(call(&mut client, &format!("DEBUG STORED-BYTES h{COUNT}")).int() < 400);
+    }
+}

@@ -16,10 +16,11 @@ impl Pool {
         for (first, chunk) in (0u32..).step_by(CHUNK_PAGES).zip(chunks) {
             for (page, cells) in (first..).zip(chunk.get().into_iter().flatten()) {
                 let changing = clocks.changing.lock();
-                let cells = cells.all(&changing);
-                if cells.is_empty() {
-                    continue;
-                }
+                let cells = match cells.all(&changing) {
+                    [] if cells.shared.load(Relaxed) == 0 => continue,
+                    [] => std::slice::from_ref(&cells.shared),
+                    all => all,
+                };
                 let words = [page, cells.len() as u32]
                     .into_iter()
                     .chain(cells.iter().map(|cell| cell.load(Relaxed)));
@@ -51,7 +52,15 @@ impl Pool {
             // Another thread may free the page right after the check below, but that is harmless. If the page is reused as a slab, the new
             // slab frees the page's cells. If the page is reused as part of a run, the page already has enough cells.
             let changing = clocks.changing.lock();
-            if self.block_bytes_in(page).map(cell_count) == Some(count) {
+            let needed = self.block_bytes_in(page).map(cell_count);
+            if let ([shared], Some(_)) = (&saved[..], needed) {
+                let _ = (clocks.listed(page).shared).compare_exchange(
+                    0,
+                    u32::from_le_bytes(*shared),
+                    Relaxed,
+                    Relaxed,
+                );
+            } else if needed == Some(count) {
                 for (cell, saved) in clocks.cells_of(page, count, &changing).iter().zip(&saved) {
                     let _ = cell.compare_exchange(0, u32::from_le_bytes(*saved), Relaxed, Relaxed);
                 }

@@ -39,9 +39,6 @@ const LOCK_WAIT_MAX: Duration = Duration::from_millis(2);
 const STEP_LOOKS: usize = 512;
 const STEP_BYTES: u64 = 64 << 10;
 
-/// A compressed value counts as hot (often read) if at least this many of its reads were sampled.
-const HOT_READS_MIN: u32 = 4;
-
 /// At most so much of one value is expanded because it is read often. That takes a few milliseconds, under one lock.
 const HOT_BYTES_MAX: u64 = 2 << 20;
 
@@ -301,13 +298,19 @@ impl Compressor {
         }
     }
 
-    /// Decompresses the values that were read often since the last call, and marks them as hot. Stops when the total size of all hot
-    /// values reaches `bytes_max`. Later walks do not compress a hot value again.
-    pub fn expand_hot(&mut self, keyspace: &Keyspace, worker: &mut Worker, bytes_max: u64) {
-        let reads = std::mem::take(&mut *keyspace.compression.reads.lock());
-        for ((db, key), count) in reads {
-            if count < HOT_READS_MIN || self.hot_bytes >= bytes_max {
-                continue;
+    /// Decompresses the values that reads have shown to be in use, and marks them as hot. Call it about once a second. Stops when it has
+    /// written `room` bytes, unless all hot values take less than `allowed`. Later walks do not compress a hot value again.
+    pub fn expand_hot(
+        &mut self,
+        keyspace: &Keyspace,
+        worker: &mut Worker,
+        room: u64,
+        allowed: u64,
+    ) {
+        let bytes_max = allowed.max(self.hot_bytes.saturating_add(room));
+        for (db, key) in keyspace.compression.reads.end_period() {
+            if self.hot_bytes >= bytes_max {
+                break;
             }
             let written = match recode(keyspace, worker, (db, &key), Aim::Expand, None) {
                 Recoded::To { written_bytes, .. } => Some(written_bytes),

@@ -65,6 +65,12 @@ impl View<'_> {
 }
 
 impl Keyspace {
+    /// Limits the memory for the access times of single keys. Further keys share one with their neighbours in the pool, so they may seem
+    /// to be used more recently than they were. The clocks must be times.
+    pub fn limit_clocks(&self, bytes_max: Option<u64>) {
+        self.pool().limit_clocks(bytes_max);
+    }
+
     /// Writes the access times that are kept outside the pool to `out`.
     pub fn save_clocks(&self, out: &mut dyn Write) -> io::Result<()> {
         out.write_all(&self.access_times_header(self.density.tick()).to_le_bytes())?;

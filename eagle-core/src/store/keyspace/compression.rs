@@ -2,22 +2,16 @@
 //! work of other threads, such as which compressed strings they read.
 
 use parking_lot::Mutex;
-use std::cell::Cell;
-use std::collections::HashMap;
 use std::sync::atomic::{
     AtomicBool, AtomicI64, AtomicU8, AtomicU16, AtomicU32, AtomicU64, Ordering::Relaxed,
 };
 
 use super::Keyspace;
+use super::repeated_reads::RepeatedReads;
 use super::training::Training;
 use crate::store::blocks::{Dictionaries, PoolWriter, Reader, Shrinker};
 use crate::store::encoding::compressed::{self, Compressed, Content, PLAIN_BYTES_MAX};
 use crate::store::root::{DICTIONARIES, VERSION_COLLECTIONS, VERSION_COMPRESSED, VERSION_MEMBERS};
-
-/// Limits for the sample of reads of compressed strings. It holds at most `READ_KEYS_MAX` keys, and no key whose name is longer than
-/// `READ_KEY_BYTES_MAX`.
-const READ_KEYS_MAX: usize = 1024;
-const READ_KEY_BYTES_MAX: usize = 1024;
 
 /// Selects which strings are compressed at the moment when they are written, rather than later by the background compressor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,8 +61,7 @@ pub(in crate::store) struct Compression {
     /// One bit for each dictionary that compresses no more values, so that it can be removed.
     retiring: AtomicU16,
     pub(super) training: Box<Mutex<Training>>,
-    /// A sample of the reads of compressed strings, by database and key.
-    pub(in crate::store) reads: Box<Mutex<Reads>>,
+    pub(in crate::store) reads: RepeatedReads,
     pub(in crate::store) counts: Mutex<CompressionCounts>,
 }
 
@@ -88,8 +81,6 @@ impl Default for Allowance {
         }
     }
 }
-
-type Reads = HashMap<(u8, Vec<u8>), u32>;
 
 /// One bit for each dictionary number, and bit 0 for "no dictionary".
 #[derive(Clone, Copy, Debug, Default)]
@@ -122,7 +113,7 @@ impl ReadKey<'_> {
     #[inline]
     pub(in crate::store) fn note_once(key: &mut Option<ReadKey<'_>>, is_compressed: bool) {
         if is_compressed && let Some(read) = key.take() {
-            read.compression.note_read(read.db, read.key, 0);
+            read.compression.reads.note(read.db, read.key, 0);
         }
     }
 }
@@ -205,27 +196,6 @@ impl Compression {
     /// used.
     pub(in crate::store) fn note_swapped(&self) {
         self.missed.store(u16::MAX, Relaxed);
-    }
-
-    /// Adds a read of a compressed string to the sample, with a probability that grows with the length `len`. It is 1 in 32 for a short
-    /// string, and every read is taken for a string of 31 KiB or more.
-    pub(in crate::store) fn note_read(&self, db: u8, key: &[u8], len: usize) {
-        thread_local!(static DRAW: Cell<u32> = const { Cell::new(0) });
-        DRAW.set(
-            DRAW.get()
-                .wrapping_mul(1_664_525)
-                .wrapping_add(1_013_904_223),
-        );
-        if (DRAW.get() >> 27) as usize <= len >> 10
-            && key.len() <= READ_KEY_BYTES_MAX
-            && let Some(mut reads) = self.reads.try_lock()
-        {
-            let name = (db, key.to_vec());
-            if reads.len() < READ_KEYS_MAX || reads.contains_key(&name) {
-                let count = reads.entry(name).or_default();
-                *count = count.saturating_add(1);
-            }
-        }
     }
 }
 

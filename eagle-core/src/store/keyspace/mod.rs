@@ -18,6 +18,7 @@ pub(super) mod parts;
 pub(super) mod prefetch;
 pub(super) mod prefix_counts;
 mod prefixes;
+mod repeated_reads;
 mod ring;
 mod room;
 pub(super) mod section;

@@ -137,3 +137,18 @@ fn a_key_with_many_uses_outlasts_the_keys_that_were_written_in_its_tick() {
     assert!(density.score_by_age(session) < density.score_by_age(page));
     assert!(density.score_by_age(density.after_write(1)) < density.score_by_age(session));
 }
+
+#[test]
+fn beyond_the_limit_no_key_seems_older_than_it_is() {
+    const COUNT: u32 = 6000;
+    let mut f = Fixture::new();
+    (0..COUNT).for_each(|number| set(&mut f, &name(number), &[b'x'; 100]));
+    f.keyspace.limit_clocks(Some(1));
+    let read = || (0..COUNT).step_by(7);
+    read().for_each(|number| note(&mut f, &name(number), 10 + number));
+    assert!(f.keyspace.clock_bytes() < 4096);
+    assert_eq!(clock(&mut f, &name(1)), WRITTEN);
+    assert!(read().all(|number| clock(&mut f, &name(number)) >= 10 + number));
+    f.keyspace.limit_clocks(None);
+    assert_eq!(clock(&mut f, &name(read().next_back().unwrap())), WRITTEN);
+}

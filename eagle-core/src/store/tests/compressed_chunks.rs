@@ -114,7 +114,7 @@ fn ends_that_are_read_often_are_expanded_and_stay_so() {
         walks(&it.keyspace, &mut it.worker, Aim::Compress, 1);
         let mut read_often = |read: fn(&View<'_>, bool) -> bool| {
             (0..1000).for_each(|_| assert!(it.one(KEY, |view| read(view, is_stream))));
-            compressor.expand_hot(&it.keyspace, &mut it.worker, u64::MAX);
+            compressor.expand_hot(&it.keyspace, &mut it.worker, u64::MAX, 0);
             warm_walk(&mut it, &mut compressor);
             forms(&mut it)
         };

@@ -40,7 +40,8 @@ impl<'a> KeyRef<'_, 'a> {
         {
             keyspace
                 .compression
-                .note_read(self.db, self.key, 256 * count as usize);
+                .reads
+                .note(self.db, self.key, 256 * count as usize);
         }
     }
 

@@ -344,9 +344,11 @@ impl<'a> View<'a> {
     #[inline]
     pub(super) fn note_read(&self, reader: &Reader<'_>, db: u8, key: &[u8], blob: &Blob) {
         if let Some(value) = blob.compressed_collection(reader) {
-            (self.keyspace.compression).note_read(db, key, value.len() as usize);
+            (self.keyspace.compression)
+                .reads
+                .note(db, key, value.len() as usize);
         } else if blob.is_dense() {
-            self.keyspace.compression.note_read(db, key, 0);
+            self.keyspace.compression.reads.note(db, key, 0);
         }
     }
 

@@ -3,7 +3,7 @@
 use super::encoding;
 use super::long_value::{self, RelocationKind};
 use super::within;
-use crate::command::notify::clock::counts_uses;
+use crate::command::notify::clock::ranks_by_use;
 use crate::command::notify::clock::{idle_s, lfu_decayed};
 use crate::command::notify::replaced::type_at;
 use crate::command::request::args::Args;
@@ -535,7 +535,7 @@ pub(super) fn refcount(cx: &Context<'_>, key: &[u8]) -> Option<i64> {
     const SHARED_INTEGERS: i64 = 10_000;
     cx.view.find(cx.db(), key)?;
     let policy = cx.config.memory.maxmemory_policy;
-    let needs_clock = cx.config.memory.maxmemory > 0 && counts_uses(policy);
+    let needs_clock = cx.config.memory.maxmemory > 0 && ranks_by_use(policy);
     let shared = match cx.view.number_text(cx.db(), key) {
         Ok(Some(Text::Int(value))) => !needs_clock && (0..SHARED_INTEGERS).contains(&value),
         _ => false,

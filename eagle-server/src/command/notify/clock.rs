@@ -1,7 +1,6 @@
 //! Updates the access time and the usage counter of keys. The eviction policies, OBJECT IDLETIME and OBJECT FREQ read these values.
 //!
-//! A key's clock is 24 bits of its blob. A write that replaces the blob sets it. Other uses are noted beside the pool,
-//! and only if `maxmemory-policy` needs them, since that takes time and memory.
+//! A key's clock is 24 bits of its blob. A write that replaces the blob sets it. Other uses are noted beside the pool.
 
 use crate::command::request::Request;
 use crate::command::request::context::Context;
@@ -47,9 +46,9 @@ pub fn lfu_decayed(clock: u32, now_ms: u64, decay_minutes: u32) -> u8 {
     (clock as u8).saturating_sub(periods.min(255) as u8)
 }
 
-/// Whether an access to a key changes its clock under `policy`.
+/// Whether `policy` evicts by the keys' clocks.
 #[inline]
-pub(crate) fn counts_uses(policy: EvictionPolicy) -> bool {
+pub(crate) fn ranks_by_use(policy: EvictionPolicy) -> bool {
     policy.ranks_by_time() || policy.ranks_by_frequency()
 }
 
@@ -68,16 +67,13 @@ fn is_use(entry: &Entry) -> bool {
 }
 
 impl Context<'_> {
-    /// Updates the clocks of the keys that the command is about to use, if the eviction policy needs them. With CLIENT
-    /// NO-TOUCH, only the command TOUCH does.
+    /// Updates the clocks of the keys that the command is about to use. With CLIENT NO-TOUCH, only the command TOUCH does.
     ///
     /// Returns whether that is left to [`Context::count_last_use`], after the command has looked up its key anyway.
     #[inline]
     pub(in crate::command) fn count_uses(&mut self, request: &Request<'_>, is_again: bool) -> bool {
         let policy = self.config.memory.maxmemory_policy;
-        if !counts_uses(policy)
-            || self.session.info.no_touch.load(Relaxed) && !request.is(Traits::TOUCHES)
-        {
+        if self.session.info.no_touch.load(Relaxed) && !request.is(Traits::TOUCHES) {
             return false;
         }
         // An LFU counter must grow only once for all attempts, and not for a new key.

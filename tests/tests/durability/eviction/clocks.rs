@@ -61,6 +61,62 @@ fn popular_keys_stay_after_a_restart() {
 }
 
 #[test]
+fn reads_count_although_the_policy_does_not_need_them() {
+    for policy in ["noeviction", "allkeys-random", "volatile-ttl"] {
+        let mut server = start(policy);
+        fill(&mut server.client());
+        assert!(server.stop().success());
+        server.start();
+        let client = &mut server.client();
+        wait_until("the clocks to be read", LONG, || {
+            must(client, "OBJECT IDLETIME hot:7").int() < 5000
+        });
+        assert!(must(client, "OBJECT IDLETIME cold:7").int() >= 5000);
+        must_run(client, "CONFIG SET maxmemory-policy allkeys-lru");
+        assert_keeps_hot_keys(&server, policy);
+    }
+}
+
+#[test]
+fn the_access_times_of_a_paged_pool_are_bounded_and_miss_no_read() {
+    const COUNT: usize = 200_000;
+    let mut server = Launch::eagledb().option("pool-memory", "4mb").start();
+    let client = &mut server.client();
+    must_run(client, "SET k v");
+    let payload = must(client, "DUMP k");
+    let keys = Vec::from_iter((0..COUNT).map(|number| format!("k:{number}")));
+    for batch in keys.chunks(5000) {
+        let requests = batch.iter().map(|key| {
+            vec![
+                b"RESTORE",
+                key.as_bytes(),
+                b"0",
+                payload.bytes().unwrap(),
+                b"IDLETIME",
+                b"9000",
+            ]
+        });
+        client.run_all(&Vec::from_iter(requests));
+    }
+    let read = || keys.iter().step_by(100);
+    client.run_all(&Vec::from_iter(read().map(|key| vec!["GET", key])));
+    let bytes: u64 = client.info("pool_clock_bytes").parse().unwrap();
+    assert!((500_000..600_000).contains(&bytes), "{bytes}");
+    assert!(server.stop().success());
+    server.start();
+    let (client, requests) = (
+        &mut server.client(),
+        Vec::from_iter(read().map(|key| vec!["OBJECT", "IDLETIME", key])),
+    );
+    wait_until("the clocks to be read", LONG, || {
+        client
+            .pipeline(&requests)
+            .iter()
+            .all(|idle| idle.int() < 9000)
+    });
+}
+
+#[test]
 fn popular_keys_stay_after_a_kill() {
     let mut server = start("allkeys-lru");
     fill(&mut server.client());

@@ -211,7 +211,7 @@ impl Change<'_, '_> {
                 .end(&self.writer, trimmed)
                 .is_some_and(|chunk| chunk.is_compressed())
             {
-                self.keyspace.compression.note_read(place.db, place.key, 0);
+                self.keyspace.compression.reads.note(place.db, place.key, 0);
             }
             large.shrink_trimmed(&mut self.writer, trimmed, &limits)?;
         }

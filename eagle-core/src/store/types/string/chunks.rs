@@ -82,7 +82,8 @@ impl View<'_> {
         {
             keyspace
                 .compression
-                .note_read(db, key, CHUNK_BYTES as usize);
+                .reads
+                .note(db, key, CHUNK_BYTES as usize);
         }
     }
 }

@@ -46,7 +46,7 @@ impl<'a> View<'a> {
                 .compressed_string(reader)?;
             Some((string, reader.try_expand(string)?))
         });
-        found.inspect(|(_, plain)| keyspace.compression.note_read(db, key, plain.len()))
+        found.inspect(|(_, plain)| keyspace.compression.reads.note(db, key, plain.len()))
     }
 }
 

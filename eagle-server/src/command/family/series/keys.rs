@@ -1,6 +1,5 @@
 //! Runs the commands of `eagle_series` on the keys of the client's database.
 
-use crate::command::notify::clock::counts_uses;
 use crate::command::notify::clock::lru_clock;
 use crate::command::request::context::{Again, Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
@@ -187,10 +186,10 @@ pub(super) fn refusal(error: Error, name: &str) -> CommandError {
 impl Database<'_, '_> {
     /// Updates the eviction clock of a key that the command has not named.
     pub(super) fn note_use(&self, key: &[u8]) {
-        let (cx, policy) = (&*self.cx, self.cx.config.memory.maxmemory_policy);
+        let cx = &*self.cx;
         if cx.entry.has(Flags::WRITE) && cx.node.clients.monitors.is_on(Observer::Modifications) {
             cx.view.note_uses(cx.db(), [key], |_| lru_clock(cx.now_ms));
-        } else if counts_uses(policy) && !cx.session.info.no_touch.load(Relaxed) {
+        } else if !cx.session.info.no_touch.load(Relaxed) {
             cx.note_uses([key]);
         }
     }

@@ -4,7 +4,7 @@
 //! lists keys. For each key, the string has its access data (four bytes), the length of its name (two bytes), and the name. Numbers are
 //! little-endian. A cursor is a SCAN cursor with the database in the upper 32 bits. The cursor 0 begins and ends the scan.
 
-use crate::command::notify::clock::{counts_uses, idle_s};
+use crate::command::notify::clock::{idle_s, ranks_by_use};
 use crate::command::request::args::parse_integer;
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::{self, CommandError};
@@ -21,7 +21,7 @@ const KEY_BYTES_MAX: usize = 1024;
 
 /// Returns true if the eviction policy depends on reads, which update the keys' access times or counters.
 pub(crate) fn are_needed(node: &Node) -> bool {
-    counts_uses(node.config.load().memory.maxmemory_policy)
+    ranks_by_use(node.config.load().memory.maxmemory_policy)
 }
 
 /// Returns true if the node exchanges access times with its primary or replicas. It does not if its pool is larger than memory, because the
