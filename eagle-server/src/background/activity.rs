@@ -18,6 +18,10 @@ const COMMANDS_MAX: u64 = 3000;
 /// of activity.
 const DRIFT_BYTES_MAX: u64 = 2 << 20;
 
+/// Monitoring sends up to one inquiry for each check on average, and up to this many at once. Whoever asks more often is waiting for a
+/// change, so the node does not become quiet.
+const INQUIRIES_MAX: u64 = 30;
+
 /// Classifies commands by the work that they may cause for background threads.
 #[derive(Clone, Copy)]
 enum Kind {
@@ -25,6 +29,8 @@ enum Kind {
     Heartbeat,
     /// Commands of applications. They cause work for the keyspace thread, and affect other threads only by changing the size of the data.
     Application,
+    /// Commands by which monitoring and clients ask about the server. They cause no background work.
+    Inquiry,
     Other,
 }
 
@@ -32,6 +38,14 @@ impl Kind {
     fn of(entry: &Entry) -> Kind {
         match (&*entry.full_name, entry.command.docs.group) {
             ("ping" | "replconf", _) => Kind::Heartbeat,
+            (
+                "info" | "dbsize" | "time" | "role" | "lastsave" | "config|get" | "memory|stats",
+                _,
+            )
+            | ("slowlog|get" | "slowlog|len" | "latency|latest" | "latency|histogram", _)
+            | ("cluster|info" | "cluster|nodes" | "cluster|slots" | "cluster|shards", _) => {
+                Kind::Inquiry
+            }
             (_, "server" | "cluster") => Kind::Other,
             (_, "connection" | "transactions" | "pubsub" | "generic") => Kind::Application,
             _ if entry.command.keys.is_empty() => Kind::Other,
@@ -46,13 +60,16 @@ pub(super) struct Activity {
     used: Vec<(usize, Kind)>,
     /// The total number of calls, minus the calls of the commands in `used`. It changes when a command is called for the first time.
     unexplained: u64,
-    /// Three counters: calls of commands that are neither `Heartbeat` nor `Application`, changes of the configuration, and changes of the
+    /// Three counters: calls of `Other` commands, changes of the configuration, and changes of the
     /// cluster's topology. The node counts as steady only while they are unchanged.
     settings: [u64; 3],
     /// The sizes of the data and of its pages. The node stays steady while they change only a little.
     sizes: [u64; 2],
     /// The calls of application commands, the number of clients, and the used bytes. A steady node counts as idle while they are unchanged.
     traffic: [u64; 3],
+    /// The calls of inquiries, and how many of those exceed one for each check.
+    inquiries: u64,
+    excess_inquiries: u64,
     steady_looks: u32,
     idle_looks: u32,
 }
@@ -60,10 +77,14 @@ pub(super) struct Activity {
 impl Activity {
     /// Call it ten times a second.
     pub(super) fn follow(&mut self, node: &Node) {
-        let [_, of_applications, others] = self.count_calls(node);
+        let [_, of_applications, inquiries, others] = self.count_calls(node);
+        let new_inquiries = inquiries.saturating_sub(replace(&mut self.inquiries, inquiries));
+        self.excess_inquiries =
+            INQUIRIES_MAX.min((self.excess_inquiries + new_inquiries).saturating_sub(1));
         let topology = (node.cluster.as_ref()).map_or(0, |cluster| cluster.topology().version());
         let settings = [others, node.config.shared().version(), topology];
         let is_settled = replace(&mut self.settings, settings) == settings
+            && self.excess_inquiries < INQUIRIES_MAX
             && node.process.is_serving.load(Relaxed)
             && !node.replication.following.is_recast();
 
@@ -97,9 +118,9 @@ impl Activity {
 
     /// Returns the number of calls of each [`Kind`] so far. To save time, it reads only the counters of commands that are known to be in
     /// use. It scans all commands only if those counters do not add up to the total.
-    fn count_calls(&mut self, node: &Node) -> [u64; 3] {
+    fn count_calls(&mut self, node: &Node) -> [u64; 4] {
         let count = |used: &[(usize, Kind)]| {
-            let mut calls = [0; 3];
+            let mut calls = [0; 4];
             for &(id, kind) in used {
                 calls[kind as usize] += node.stats.workers.sum(|worker| &worker.commands[id].calls);
             }

@@ -89,10 +89,35 @@ fn a_cluster_node_becomes_quiet_and_wakes_for_requests() {
     wait_for(&server, "quiet", are_few);
     let client = std::cell::RefCell::new(client);
     wait_for(&server, "all threads", |woken| {
-        client.borrow_mut().call(&["DBSIZE"]).assert_no_error();
+        client
+            .borrow_mut()
+            .call(&["CLUSTER", "MYID"])
+            .assert_no_error();
         ["keyspace", "space", "memory", "moves", "disk"]
             .iter()
             .all(|name| woken[*name] >= 8)
+    });
+}
+
+#[test]
+fn monitoring_leaves_a_node_quiet() {
+    let server = launch().start();
+    let client = std::cell::RefCell::new(server.client());
+    let ask = || {
+        client.borrow_mut().run_all(&[
+            vec!["INFO"],
+            vec!["DBSIZE"],
+            vec!["CONFIG", "GET", "maxmemory"],
+        ])
+    };
+    let asked = std::cell::Cell::new(0);
+    wait_for(&server, "quiet between inquiries", |woken| {
+        ask();
+        asked.replace(asked.get() + 1) > 1 && woken["space"] <= 3 && woken["memory"] <= 3
+    });
+    wait_for(&server, "all threads", |woken| {
+        (0..20).for_each(|_| ask());
+        woken["space"] >= 8
     });
 }
 
