@@ -89,6 +89,13 @@ impl Writer {
         }
     }
 
+    /// A writer that allocates only once if its output is no longer than `bytes`.
+    pub fn with_capacity(protocol: Protocol, bytes: usize) -> Self {
+        let mut writer = Self::new(protocol);
+        writer.out.reserve(bytes);
+        writer
+    }
+
     /// Limits the length of the output, from now on. It is checked only when the buffer must grow, which doubles it.
     /// So the output may reach twice the limit before this is noticed, or the size that a cleared writer keeps.
     #[inline]

@@ -8,6 +8,8 @@
 //! one can stay: whatever the later part could match with another choice, it can match with this one too. So only the
 //! last `*` is ever retried.
 
+use std::ops::Range;
+
 /// Whether upper and lower case ASCII letters differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Case {
@@ -72,6 +74,26 @@ pub fn matches(pattern: &[u8], text: &[u8], case: Case) -> bool {
 /// Whether `pattern` has no special bytes, so that it matches only itself.
 pub fn is_literal(pattern: &[u8]) -> bool {
     !pattern.iter().any(|byte| is_special(*byte))
+}
+
+/// The stretches of `pattern` that stand for themselves. If case matters, each matching text contains all of them.
+pub fn plain_parts(pattern: &[u8]) -> impl Iterator<Item = Range<usize>> {
+    let mut at = 0;
+    std::iter::from_fn(move || {
+        loop {
+            at += match &pattern[at..] {
+                [] => return None,
+                rest @ [b'[', ..] => class(rest, 0, Case::Sensitive).0,
+                [b'\\', _, ..] => 2,
+                [byte, ..] if is_special(*byte) => 1,
+                rest => {
+                    let start = at;
+                    at += rest.iter().take_while(|byte| !is_special(**byte)).count();
+                    return Some(start..at);
+                }
+            };
+        }
+    })
 }
 
 #[inline]
@@ -167,6 +189,13 @@ mod tests {
         assert!(sensitive("h\\*llo", "h*llo") && !sensitive("h\\*llo", "hello"));
         assert!(sensitive("[\\]]", "]") && sensitive("a[b", "ab") && sensitive("a\\", "a\\"));
         assert!(sensitive("a/*", "a/b/c"));
+    }
+
+    #[test]
+    fn plain_parts_lie_between_the_special_elements() {
+        let pattern = "ab*c?[d\\]e]f\\*g[h";
+        let parts = plain_parts(pattern.as_bytes()).map(|part| &pattern[part]);
+        assert_eq!(parts.collect::<Vec<_>>(), ["ab", "c", "f", "g"]);
     }
 
     #[test]

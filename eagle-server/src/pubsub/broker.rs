@@ -1,7 +1,6 @@
 //! Pub/sub: which clients subscribe to which channels, and delivering messages to them.
 //!
-//! Channels and shard channels are sharded by a hash of their name. Patterns are in one list, as every message is
-//! compared with all of them.
+//! Channels and shard channels are sharded by a hash of their name. Patterns are in one [index](super::patterns).
 //!
 //! One thread at a time may publish, subscribe or unsubscribe: it holds the publish lock. So on this node
 //!
@@ -14,6 +13,7 @@
 //! Lock order: slots of the keyspace, this lock, a client's topics, a shard (or the patterns), a client's outbox.
 
 use super::message::{Confirmation, NamedMessage, Topic, write_message, write_pattern_message};
+use super::patterns::Patterns;
 use crate::session::{ClientInfo, Message, Topics, hung_up};
 use bytes::Bytes;
 use eagle_core::resp::Writer;
@@ -40,7 +40,7 @@ pub type Receipt<'a> = &'a mut dyn FnMut(&Arc<ClientInfo>, Bytes);
 pub struct Broker {
     channels: Channels,
     shard_channels: Channels,
-    patterns: RwLock<HashMap<Box<[u8]>, Listeners>>,
+    patterns: RwLock<Patterns<Listeners>>,
     pattern_count: AtomicUsize,
     publish_lock: Mutex<()>,
     /// The clients that have at least one subscription. A thread that needs several locks of the broker must take this one last.
@@ -93,7 +93,7 @@ impl Broker {
     /// Number of patterns with subscribers that begin with `prefix`.
     pub fn patterns_below(&self, prefix: &[u8]) -> usize {
         let patterns = self.patterns.read();
-        let below = patterns.keys().filter(|name| name.starts_with(prefix));
+        let below = patterns.names().filter(|name| name.starts_with(prefix));
         below.count()
     }
 
@@ -118,10 +118,7 @@ impl Broker {
                 Topic::ShardChannel => self.shard_channels.add(name, client),
                 Topic::Pattern => {
                     let mut patterns = self.patterns.write();
-                    patterns
-                        .entry(name.into())
-                        .or_default()
-                        .insert(client.id, client.clone());
+                    patterns.entry(name).insert(client.id, client.clone());
                     self.pattern_count.store(patterns.len(), Ordering::Release);
                 }
             }
@@ -178,12 +175,10 @@ impl Broker {
             Topic::ShardChannel => self.shard_channels.remove(name, client.id),
             Topic::Pattern => {
                 let mut patterns = self.patterns.write();
-                if let Some(listeners) = patterns.get_mut(name) {
+                patterns.retain_one(name, |listeners| {
                     listeners.remove(&client.id);
-                    if listeners.is_empty() {
-                        patterns.remove(name);
-                    }
-                }
+                    !listeners.is_empty()
+                });
                 self.pattern_count.store(patterns.len(), Ordering::Release);
             }
         }
@@ -194,13 +189,22 @@ impl Broker {
         let mut count = self.channels.listeners(channel);
         if self.pattern_count() > 0 {
             let patterns = self.patterns.read();
-            let matching = patterns
-                .iter()
-                .filter(|(pattern, _)| glob::matches(pattern, channel, Case::Sensitive));
+            let matching = patterns.matching(channel);
             let listeners = matching.flat_map(|(_, listeners)| listeners.values());
             count += listeners.filter(|client| gets_published(client)).count();
         }
         count
+    }
+
+    /// Whether a client would get a message of `channel` now.
+    pub fn has_listeners(&self, channel: &[u8], is_sharded: bool) -> bool {
+        match is_sharded {
+            true => self.shard_listeners(channel) > 0,
+            false => {
+                self.listeners(channel) > 0
+                    || self.pattern_count() > 0 && self.receivers(channel) > 0
+            }
+        }
     }
 
     /// The subscribers of `channel` that have disconnected, but whose threads have not noticed yet.
@@ -214,9 +218,7 @@ impl Broker {
         };
         if !is_sharded && self.pattern_count() > 0 {
             let patterns = self.patterns.read();
-            let matching = patterns
-                .iter()
-                .filter(|(pattern, _)| glob::matches(pattern, channel, Case::Sensitive));
+            let matching = patterns.matching(channel);
             listeners.extend(matching.flat_map(|(_, listeners)| listeners.values().cloned()));
         }
         hung_up(&listeners).cloned().collect()
@@ -345,13 +347,12 @@ impl PublishGuard<'_> {
         let mut count = channels.publish(channel, payload, &are_meant, &mut to);
         if broker.pattern_count() > 0 {
             let patterns = broker.patterns.read();
-            let matching = patterns
-                .iter()
-                .filter(|(pattern, _)| glob::matches(pattern, channel, Case::Sensitive));
+            let matching = patterns.matching(channel);
             for (pattern, listeners) in matching {
-                let mut message = NamedMessage::new(channel, |out, said| {
-                    write_pattern_message(out, said.of(pattern), said.of(channel), payload);
-                });
+                let mut message =
+                    NamedMessage::new(channel, pattern.len() + payload.len(), |out, said| {
+                        write_pattern_message(out, said.of(pattern), said.of(channel), payload);
+                    });
                 for client in listeners.values().filter(|client| are_meant(client)) {
                     to(client, message.bytes(client));
                     count += 1;
@@ -468,7 +469,7 @@ impl Channels {
         let Some(listeners) = shard.get(channel) else {
             return 0;
         };
-        let mut message = NamedMessage::new(channel, |out, said| {
+        let mut message = NamedMessage::new(channel, payload.len(), |out, said| {
             write_message(out, self.topic, said.of(channel), payload);
         });
         let mut count = 0;

@@ -48,13 +48,19 @@ impl Confirmation {
 pub(super) struct NamedMessage<'c, F> {
     /// The prefix of the channel's namespace, if it has one.
     prefix: Option<&'c [u8]>,
+    /// Enough for the encoded message.
+    capacity: usize,
     write: F,
     encoded: [Option<Bytes>; 4],
 }
 
 impl<'c, F: Fn(&mut Writer, Said<'_>)> NamedMessage<'c, F> {
-    pub fn new(channel: &'c [u8], write: F) -> NamedMessage<'c, F> {
+    /// `other_bytes` is the length of the payload and of the pattern.
+    pub fn new(channel: &'c [u8], other_bytes: usize, write: F) -> NamedMessage<'c, F> {
+        /// The first word, and the headers and line ends of all words.
+        const FRAMING_BYTES: usize = 80;
         NamedMessage {
+            capacity: FRAMING_BYTES + channel.len() + other_bytes,
             prefix: parted(channel).map(|(prefix, _)| prefix),
             write,
             encoded: Default::default(),
@@ -71,7 +77,7 @@ impl<'c, F: Fn(&mut Writer, Said<'_>)> NamedMessage<'c, F> {
         });
         let at = 2 * usize::from(own.is_some()) + usize::from(protocol == Protocol::Resp3);
         self.encoded[at].get_or_insert_with(|| {
-            let mut out = Writer::new(protocol);
+            let mut out = Writer::with_capacity(protocol, self.capacity);
             (self.write)(&mut out, Said(own.unwrap_or_default()));
             out.take()
         })

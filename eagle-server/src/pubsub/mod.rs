@@ -4,6 +4,7 @@ mod broker;
 mod events;
 mod field_events;
 mod message;
+mod patterns;
 
 pub use broker::{Broker, PublishGuard, Receipt};
 pub use events::{EventChannel, KeyEvent, RemoteListeners};

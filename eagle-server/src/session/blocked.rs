@@ -19,14 +19,13 @@
 
 use super::ClientInfo;
 use super::destinations::Destinations;
+use super::wait_queue::{Line, WaitQueue, Walk};
 use eagle_core::resp::{Protocol, Writer};
 use eagle_core::store::{Interest, Kind, key_slot};
 use hashbrown::{Equivalent, HashMap, HashSet};
 use parking_lot::{Mutex, MutexGuard};
 use std::any::Any;
-use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
-use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use tokio::sync::{Notify, oneshot};
@@ -72,6 +71,7 @@ pub struct Waiter {
     pub db: u8,
     pub protocol: Protocol,
     pub awaited: Awaited,
+    pub(super) line: Option<Line>,
     /// How to serve it; known to the command layer.
     pub task: Box<dyn Any + Send + Sync>,
     /// A time of the steady clock; `None` blocks forever.
@@ -142,22 +142,15 @@ pub struct Arrival {
     pub db: u8,
     pub protocol: Protocol,
     pub awaited: Awaited,
+    pub line: Option<Line>,
     pub task: Box<dyn Any + Send + Sync>,
     pub deadline_ms: Option<u64>,
     pub keys: Vec<Box<[u8]>>,
 }
 
-/// The clients blocked on one key.
-#[derive(Default)]
-struct Queue {
-    waiters: BTreeMap<u64, Arc<Waiter>>,
-    /// How many of these clients must be woken when the key is deleted.
-    losses: usize,
-}
-
 /// All blocked clients.
 pub struct BlockedTable {
-    shards: Vec<Mutex<HashMap<ReadyKey, Queue>>>,
+    shards: Vec<Mutex<HashMap<ReadyKey, WaitQueue>>>,
     clients: Mutex<HashMap<u64, Arc<Waiter>>>,
     last_turn: AtomicU64,
     /// Wakes the clients that wait at other nodes, after the rules of a user have changed.
@@ -206,6 +199,7 @@ impl BlockedTable {
             db: arrival.db,
             protocol: arrival.protocol,
             awaited: arrival.awaited,
+            line: arrival.line,
             task: arrival.task,
             deadline_ms: arrival.deadline_ms,
             turn: self.last_turn.fetch_add(1, Ordering::Relaxed) + 1,
@@ -228,8 +222,7 @@ impl BlockedTable {
                 Some(queue) => queue,
                 None => shard.entry((waiter.db, key.clone())).or_default(),
             };
-            queue.waiters.insert(waiter.turn, waiter.clone());
-            queue.losses += usize::from(waiter.awaited.loss);
+            queue.add(&waiter);
             interest.add(slot);
         }
         // Last, so that a client that INFO counts as blocked can be found by CLIENT UNBLOCK.
@@ -244,10 +237,9 @@ impl BlockedTable {
             let mut shard = self.shard(slot).lock();
             let key = KeyName(waiter.db, key);
             if let Some(queue) = shard.get_mut(&key)
-                && queue.waiters.remove(&waiter.turn).is_some()
+                && queue.remove(waiter)
             {
-                queue.losses -= usize::from(waiter.awaited.loss);
-                if queue.waiters.is_empty() {
+                if queue.is_empty() {
                     shard.remove(&key);
                 }
                 interest.remove(slot);
@@ -290,27 +282,13 @@ impl BlockedTable {
         let shard = self.shard(key_slot(key)).lock();
         shard
             .get(&KeyName(db, key))
-            .is_some_and(|queue| queue.losses > 0)
+            .is_some_and(WaitQueue::awaits_loss)
     }
 
-    /// The first client after place `after` that is blocked on `key` and can be served by type `found`; by any type,
-    /// if `found` is not known.
-    pub fn next(
-        &self,
-        db: u8,
-        key: &[u8],
-        after: u64,
-        found: Option<Option<Kind>>,
-    ) -> Option<Arc<Waiter>> {
-        let shard = self.shard(key_slot(key)).lock();
-        let queue = shard.get(&KeyName(db, key))?;
-        if found == Some(None) && queue.losses == 0 {
-            return None;
-        }
-        let mut behind = queue.waiters.range((Excluded(after), Unbounded));
-        behind
-            .find(|(_, waiter)| found.is_none_or(|found| waiter.is_concerned_by(found)))
-            .map(|(_, waiter)| waiter.clone())
+    /// The next client of a walk over those that are blocked on `key`.
+    pub fn next(&self, db: u8, key: &[u8], walk: &mut Walk) -> Option<Arc<Waiter>> {
+        let mut shard = self.shard(key_slot(key)).lock();
+        shard.get_mut(&KeyName(db, key))?.next(walk).cloned()
     }
 
     /// The keys of `db` that clients are blocked on.
@@ -381,7 +359,7 @@ impl BlockedTable {
         &self.of_kind[kind as usize]
     }
 
-    fn shard(&self, slot: u16) -> &Mutex<HashMap<ReadyKey, Queue>> {
+    fn shard(&self, slot: u16) -> &Mutex<HashMap<ReadyKey, WaitQueue>> {
         &self.shards[usize::from(slot) % SHARDS]
     }
 }
@@ -440,10 +418,58 @@ mod tests {
             db: 0,
             protocol: Protocol::Resp2,
             awaited,
+            line: None,
             task: Box::new(()),
             deadline_ms: (id == 2).then_some(1),
             keys: keys.iter().map(|key| Box::from(*key)).collect(),
         }
+    }
+
+    fn next_id(
+        table: &BlockedTable,
+        key: &[u8],
+        after: u64,
+        found: Option<Option<Kind>>,
+    ) -> Option<u64> {
+        let mut walk = Walk::new(0);
+        (walk.after, walk.found) = (after, found);
+        table.next(0, key, &mut walk).map(|waiter| waiter.client.id)
+    }
+
+    #[test]
+    fn a_walk_skips_those_behind_a_client_that_goes_on_waiting() {
+        let (table, keyspace) = (BlockedTable::default(), keyspace());
+        let interest = keyspace.awaited();
+        for (id, line) in (1..).zip("aab-bab-".bytes()) {
+            let arrival = Arrival {
+                line: (line != b'-').then(|| Line::from([line])),
+                ..arrival(id, &[b"k"], Awaited::kind(Kind::Stream))
+            };
+            drop(table.add(interest, arrival));
+        }
+        let leave =
+            |waiter: &Waiter| drop(waiter.claim().expect("blocked").leave(&table, interest));
+        let met = |now_ms, served: &[u64], killed: u64| {
+            let (mut walk, mut met) = (Walk::new(now_ms), Vec::new());
+            while let Some(waiter) = table.next(0, b"k", &mut walk) {
+                walk.after = waiter.turn();
+                met.push(waiter.client.id);
+                if waiter.client.id == killed {
+                    walk.pass_over(&waiter);
+                } else if served.contains(&waiter.client.id) {
+                    leave(&waiter);
+                }
+            }
+            met
+        };
+        assert_eq!(met(1000, &[], 0), [1, 2, 3, 4, 5, 6, 7, 8]);
+        assert_eq!(met(1099, &[], 0), [1, 3, 4, 8]);
+        assert_eq!(met(1100, &[], 0), [1, 2, 3, 4, 5, 6, 7, 8]);
+        assert_eq!(met(1100, &[], 3), [1, 3, 4, 5, 6, 7, 8]);
+        assert_eq!(met(1100, &[1], 0), [1, 2, 3, 4, 8]);
+        leave(&table.of_client(5).expect("blocked"));
+        assert_eq!(met(1100, &[2, 3, 4, 6, 7, 8], 0), [2, 3, 4, 6, 7, 8]);
+        assert!(!table.is_awaited(0, b"k") && interest.is_none());
     }
 
     #[test]
@@ -456,7 +482,7 @@ mod tests {
         assert_eq!((first.keys().len(), table.with_deadline()), (2, 1));
         assert!(table.is_awaited(0, b"b") && !table.is_awaited(1, b"b"));
         assert!(table.awaits_kind(Kind::List) && !table.awaits_kind(Kind::Zset));
-        let next = |after| table.next(0, b"a", after, None).map(|w| w.client.id);
+        let next = |after| next_id(&table, b"a", after, None);
         assert_eq!(next(0), Some(1));
         assert_eq!(next(first.turn()), Some(2));
         assert_eq!(next(second.turn()), None);
@@ -518,7 +544,7 @@ mod tests {
             kind: Kind::Stream,
             loss: true,
         };
-        let next = |found| table.next(0, b"k", 0, Some(found)).map(|w| w.client.id);
+        let next = |found| next_id(&table, b"k", 0, Some(found));
         let _list = table.add(interest, arrival(1, &[b"k"], Awaited::kind(Kind::List)));
         assert_eq!(next(None), None);
         let _group = table.add(interest, arrival(3, &[b"k"], group));

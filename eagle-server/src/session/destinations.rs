@@ -8,7 +8,8 @@ use eagle_core::store::{Access, Keyspace, Locks, SLOTS};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::time::Duration;
 
 pub(crate) struct Destinations {
@@ -16,6 +17,8 @@ pub(crate) struct Destinations {
     pairs: Mutex<BTreeMap<(u16, u16), u32>>,
     /// The same for each source, so that writers of other slots take no lock.
     sources: Box<[AtomicU32]>,
+    /// Counts the pairs that were ever added. It changes after `pairs` and `sources`.
+    added: AtomicU64,
 }
 
 impl Default for Destinations {
@@ -23,6 +26,7 @@ impl Default for Destinations {
         Destinations {
             pairs: Mutex::default(),
             sources: (0..SLOTS).map(|_| AtomicU32::new(0)).collect(),
+            added: AtomicU64::new(0),
         }
     }
 }
@@ -64,6 +68,7 @@ impl Destinations {
     fn add(self: &Arc<Self>, source: u16, destination: u16) -> SlotPair {
         *self.pairs.lock().entry((source, destination)).or_default() += 1;
         self.sources[usize::from(source)].fetch_add(1, Relaxed);
+        self.added.fetch_add(1, Release);
         SlotPair(self.clone(), (source, destination))
     }
 
@@ -82,12 +87,14 @@ impl Destinations {
     }
 
     fn reachable(&self, slots: &[u16]) -> Vec<u16> {
+        const DESTINATIONS_USUAL: usize = 64;
         let mut seen = [0u64; SLOTS / 64];
         let mut is_new = |slot: &u16| {
             let (word, bit) = (&mut seen[usize::from(slot / 64)], 1 << (slot % 64));
             std::mem::replace(word, *word | bit) & bit == 0
         };
-        let mut all: Vec<u16> = slots.iter().copied().filter(&mut is_new).collect();
+        let mut all = Vec::with_capacity(slots.len() + DESTINATIONS_USUAL);
+        all.extend(slots.iter().copied().filter(&mut is_new));
         let mut next = 0;
         while let Some(&slot) = all.get(next) {
             next += 1;
@@ -110,14 +117,35 @@ impl Destinations {
         slots: &[u16],
         wait_max: Duration,
     ) -> Option<Locks<'k>> {
-        let mut wider: Option<Vec<u16>> = None;
+        let locks = keyspace.try_lock(Access::Slots(slots), wait_max)?;
+        match slots.iter().any(|slot| self.is_source(*slot)) {
+            true => self.lock_wider(keyspace, slots, locks, wait_max),
+            false => Some(locks),
+        }
+    }
+
+    /// Replaces the `locks` of `slots` by those of the slots and their destinations.
+    #[inline(never)]
+    fn lock_wider<'k>(
+        &self,
+        keyspace: &'k Keyspace,
+        slots: &[u16],
+        mut locks: Locks<'k>,
+        wait_max: Duration,
+    ) -> Option<Locks<'k>> {
+        let mut locked: Option<Vec<u16>> = None;
         loop {
-            let slots = wider.as_deref().unwrap_or(slots);
-            let locks = keyspace.try_lock(Access::Slots(slots), wait_max)?;
-            wider = self.widen(slots);
-            if wider.is_none() {
+            let added = self.added.load(Acquire);
+            let Some(wider) = self.widen(locked.as_deref().unwrap_or(slots)) else {
+                return Some(locks);
+            };
+            drop(locks);
+            locks = keyspace.try_lock(Access::Slots(&wider), wait_max)?;
+            // Only a pair that was added meanwhile can lead further.
+            if self.added.load(Acquire) == added {
                 return Some(locks);
             }
+            locked = Some(wider);
         }
     }
 }
@@ -132,4 +160,33 @@ fn destinations_are_followed_through_chains_and_cycles_while_a_client_waits() {
     assert_eq!(all.widen(&[5, 9]), Some(vec![3, 5, 7, 9]));
     drop(second);
     assert_eq!(all.widen(&[5, 9]), None);
+}
+
+#[test]
+fn a_pair_that_is_added_while_a_writer_waits_for_its_locks_is_locked_too() {
+    use eagle_core::store::PoolOptions;
+    let (keyspace, _) =
+        Keyspace::open(&PoolOptions::in_memory(64 << 20)).expect("anonymous memory");
+    let (all, patience) = (Arc::new(Destinations::default()), Duration::from_secs(60));
+    let _pair = all.add(1, 2);
+    let is_locked = |slot| {
+        keyspace
+            .try_lock(Access::Slots(&[slot]), Duration::ZERO)
+            .is_none()
+    };
+    std::thread::scope(|scope| {
+        let second = keyspace.try_lock(Access::Slots(&[2]), patience);
+        let writer = scope.spawn(|| {
+            let _locks = all
+                .lock(&keyspace, &[1], patience)
+                .expect("released in time");
+            std::thread::scope(|scope| scope.spawn(|| is_locked(3)).join().unwrap())
+        });
+        while !is_locked(1) && !keyspace.has_lock_queue() {
+            std::thread::yield_now();
+        }
+        let _later = all.add(2, 3);
+        drop(second);
+        assert!(writer.join().unwrap());
+    });
 }

@@ -25,6 +25,7 @@ mod shown;
 mod subscriptions;
 mod turns;
 mod unread;
+mod wait_queue;
 mod watch;
 mod watch_elsewhere;
 
@@ -57,6 +58,7 @@ pub(crate) use rights::Rights;
 pub(crate) use shown::Shown;
 pub use subscriptions::{EventScope, Topics};
 pub(crate) use turns::Turns;
+pub use wait_queue::{Line, Walk};
 pub use watch::{WatchTable, Watched};
 pub use watch_elsewhere::WatchedElsewhere;
 

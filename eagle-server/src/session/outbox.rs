@@ -28,6 +28,9 @@ pub const SHARED_BYTES_MIN: usize = 4 * 1024;
 /// Short messages are copied into buffers of about this length.
 const JOINED_BYTES_MAX: usize = 32 * 1024;
 
+/// A buffer for short messages is kept up to this size, so that a subscriber that keeps up costs no allocation.
+const KEPT_BYTES_MAX: usize = 1024;
+
 /// The messages waiting for one client.
 #[derive(Default)]
 pub struct Outbox {
@@ -95,6 +98,25 @@ impl Outbox {
         self.bytes.store(0, Ordering::Release);
         queue.close_recent();
         std::mem::take(&mut queue.earlier)
+    }
+
+    /// Moves all messages to the end of `out`.
+    pub fn move_to(&self, out: &mut Writer) {
+        let mut queue = self.queue.lock();
+        self.bytes.store(0, Ordering::Release);
+        let earlier = std::mem::take(&mut queue.earlier);
+        if earlier.is_empty() && queue.recent.capacity() <= KEPT_BYTES_MAX {
+            out.raw(&queue.recent);
+            queue.recent.clear();
+            return;
+        }
+        let recent = std::mem::take(&mut queue.recent);
+        // Publishers must not wait for a long copy.
+        drop(queue);
+        for message in earlier {
+            out.raw(&message);
+        }
+        out.raw(&recent);
     }
 
     /// Takes all messages, if there are any; cheap if not.
@@ -195,6 +217,25 @@ mod tests {
         assert_eq!(messages, [&b"onetwo!"[..], &long, b"four"]);
         assert_eq!(messages[1].as_ptr(), long.as_ptr(), "not copied");
         assert_eq!((outbox.bytes(), outbox.take().len()), (0, 0));
+    }
+
+    #[test]
+    fn moving_keeps_the_order_and_only_a_small_buffer() {
+        let (outbox, mut out) = (Outbox::default(), Writer::new(Protocol::Resp2));
+        for (len, is_kept) in [
+            (3, true),
+            (2 * KEPT_BYTES_MAX, false),
+            (SHARED_BYTES_MIN, false),
+        ] {
+            let messages = [vec![b'1'], vec![b'2'; len], vec![b'3']];
+            for message in &messages {
+                outbox.push(message.clone().into());
+            }
+            outbox.move_to(&mut out);
+            assert_eq!(out.take(), messages.concat());
+            assert_eq!(outbox.queue.lock().recent.capacity() > 0, is_kept);
+            assert_eq!((outbox.bytes(), outbox.take().len()), (0, 0));
+        }
     }
 
     #[test]

@@ -492,3 +492,82 @@ fn bzmove_takes_a_partial_batch_and_passes_it_on() {
     );
     assert_eq!(client.call(&["EXISTS", "ready"]).int(), 0);
 }
+
+/// Blocks a client in each read, in this order.
+fn block_in(server: &Server, reads: impl IntoIterator<Item = String>) -> Vec<Client> {
+    let mut own = server.client();
+    let block = |(before, read): (usize, String)| {
+        let mut client = server.client();
+        send(&mut client, &read.split(' ').collect::<Vec<_>>());
+        wait_blocked(&mut own, before + 1);
+        client
+    };
+    reads.into_iter().enumerate().map(block).collect()
+}
+
+/// The stream and the ID of the first entry that a consumer gets.
+fn receive_entry(client: &mut Client) -> String {
+    let reply = client.receive_within(PATIENCE).expect("a reply");
+    let stream = &reply.items()[0];
+    let entry = &stream.items()[1].items()[0];
+    format!("{} {}", stream.items()[0].text(), entry.items()[0].text())
+}
+
+#[test]
+fn an_entry_is_not_offered_to_each_consumer_of_a_group() {
+    const CONSUMERS: usize = 100;
+    let server = Launch::eagledb().option("dialect", "redis-8.8").start();
+    let mut own = server.client();
+    own.call(&["XGROUP", "CREATE", "k", "g", "0", "MKSTREAM"])
+        .assert_no_error();
+    let read = |number| format!("XREADGROUP GROUP g c{number} BLOCK 0 STREAMS k >");
+    let mut waiting = block_in(&server, (0..CONSUMERS).map(read));
+    // Each attempt to serve a consumer is a hit.
+    let hits = |client: &mut Client| client.info_number("stats", "keyspace_hits").unwrap();
+    let (before, began) = (hits(&mut own), Instant::now());
+    own.run_all(&vec![vec!["XADD", "k", "1-*", "f", "v"]; CONSUMERS]);
+    // All consumers try again each tenth of a second.
+    let rounds = 2 + began.elapsed().as_millis() as usize / 100;
+    let attempts = hits(&mut own) - before;
+    assert!(
+        (CONSUMERS..=(2 + rounds) * CONSUMERS).contains(&attempts),
+        "{attempts}"
+    );
+    for (number, client) in waiting.iter_mut().enumerate() {
+        assert_eq!(receive_entry(client), format!("k 1-{number}"));
+    }
+}
+
+#[test]
+fn consumers_of_several_groups_and_streams_are_served_in_their_order() {
+    for dialect in ["redis-7.0", "redis-8.8"] {
+        let server = Launch::eagledb().option("dialect", dialect).start();
+        let mut own = server.client();
+        for (key, group) in [("a", "g"), ("a", "h"), ("b", "g")] {
+            own.call(&["XGROUP", "CREATE", key, group, "0", "MKSTREAM"])
+                .assert_no_error();
+        }
+        let reads = [
+            ("g", "a >", Some("a 1-0")),
+            ("g", "a >", None),
+            ("h", "a >", Some("a 1-0")),
+            ("g", "b a > >", Some("a 1-1")),
+            ("g", "a >", Some("a 1-2")),
+            ("h", "a >", Some("a 1-1")),
+            ("g", "b a > >", Some("b 1-0")),
+            ("g", "a >", Some("a 1-3")),
+        ];
+        let read =
+            |(group, streams, _)| format!("XREADGROUP GROUP {group} c BLOCK 0 STREAMS {streams}");
+        let mut waiting = block_in(&server, reads.map(read));
+        waiting.remove(1).close();
+        wait_blocked(&mut own, reads.len() - 1);
+        own.run_all(&["a", "a", "a", "b", "a"].map(|key| vec!["XADD", key, "1-*", "f", "v"]));
+        let got: Vec<String> = waiting.iter_mut().map(receive_entry).collect();
+        assert_eq!(
+            got,
+            Vec::from_iter(reads.iter().filter_map(|read| read.2)),
+            "{dialect}"
+        );
+    }
+}

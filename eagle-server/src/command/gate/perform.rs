@@ -269,9 +269,7 @@ fn take_messages(batch: &Batch<'_>, session: &Session, out: &mut Writer) {
     }
     // The replies to an import are dropped, and its messages must not go with them.
     if session.info.outbox.bytes() > 0 && session.import.is_none() {
-        for message in session.info.outbox.take() {
-            out.raw(&message);
-        }
+        session.info.outbox.move_to(out);
     }
 }
 

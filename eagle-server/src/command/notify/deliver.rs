@@ -76,22 +76,16 @@ impl Context<'_> {
     pub fn take_mail(&mut self) {
         let outbox = &self.session.info.outbox;
         if outbox.bytes() > 0 && !self.session.in_exec {
-            for message in outbox.take() {
-                self.out.raw(&message);
-            }
+            outbox.move_to(self.out);
         }
     }
 
     /// Publishes a message once this request is committed. Returns how many clients of this node get it.
     pub fn publish(&mut self, channel: &[u8], payload: &[u8], sharded: bool) -> usize {
         let broker = &self.node.clients.broker;
-        let receivers = || match sharded {
-            true => broker.shard_listeners(channel),
-            false => broker.receivers(channel),
-        };
         // Subscribers that have disconnected must not count. One check per batch finds those that had disconnected when
         // the batch was read.
-        if receivers() > 0 && self.thread.asks_for(channel) {
+        if broker.has_listeners(channel, sharded) && self.thread.asks_for(channel) {
             for client in broker.gone(channel, sharded) {
                 self.node.forget_listener(&client);
             }
@@ -120,7 +114,10 @@ impl Context<'_> {
                 },
             );
         }
-        let receivers = receivers();
+        let receivers = match sharded {
+            true => broker.shard_listeners(channel),
+            false => broker.receivers(channel),
+        };
         if receivers > 0 {
             self.publish_guard = guard;
         }

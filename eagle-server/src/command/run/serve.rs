@@ -16,16 +16,21 @@ use crate::command::request::errors::CommandError;
 use crate::command::request::spec::Flags;
 use crate::command::request::{keys, permission};
 use crate::node::Thread;
-use crate::session::{Answer, PauseMode, ReadyKey, Session, Waiter, distinct_keys, has_hung_up};
+use crate::session::{
+    Answer, PauseMode, ReadyKey, Session, Waiter, Walk, distinct_keys, has_hung_up,
+};
 use eagle_base::clock::{Moment, unix_ms};
 use eagle_cluster::Topology;
 use eagle_cluster::route::{DOWN, Route, UNBOUND, redirection};
 use eagle_core::resp::Writer;
-use eagle_core::store::{Access, Kind, Section, Turn, View, key_slot};
+use eagle_core::store::{Access, Section, Turn, View, key_slot};
 use smallvec::SmallVec;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::oneshot;
+
+/// The room that an answer gets at first. Most jobs fit.
+const ANSWER_BYTES: usize = 512;
 
 /// The pause before posted keys are looked at again.
 const RETRY_WAIT: Duration = Duration::from_millis(1);
@@ -71,18 +76,16 @@ fn serve_key(
 ) -> bool {
     let thread = batch.thread;
     let node = &*thread.node;
-    // The type of the key at the last look, and the place of the last waiter that was dealt with. A key of an extended
-    // type counts as missing: a client that waits for one is concerned by every state.
-    let mut found: Option<Option<Kind>> = None;
-    let mut after = 0;
+    let mut walk = Walk::new(batch.steady_ms);
+    // A key of an extended type counts as missing: a client that waits for one is concerned by every state.
     let kind_in = |view: &View<'_>, key: &[u8]| view.find(db, key)?.value_type().kind();
     let prefers_first = node.dialect().blocked_pop_prefers_first_key;
-    while let Some(waiter) = node.clients.blocked.next(db, key, after, found) {
+    while let Some(waiter) = node.clients.blocked.next(db, key, &mut walk) {
         let Some(task) = waiter.task.downcast_ref::<Task>() else {
             return true;
         };
         if waiter.client.is_killed() {
-            after = waiter.turn();
+            walk.pass_over(&waiter);
             continue;
         }
         let slots = task.slots(key);
@@ -103,10 +106,10 @@ fn serve_key(
             if has_ended && batch.config.dialect().waking_removes_expired {
                 remove_if_expired(thread, &mut worker, batch.guard, section.lend(), db, key);
             }
-            found = Some(holds);
+            walk.found = Some(holds);
             continue;
         }
-        after = waiter.turn();
+        walk.after = waiter.turn();
         // As in a new request, the first key that exists serves the client, or gives it WRONGTYPE.
         let exists = |other: &&[u8]| {
             let slot = [key_slot(other)];
@@ -120,7 +123,7 @@ fn serve_key(
         let Some(claim) = waiter.claim() else {
             continue;
         };
-        let mut out = Writer::new(waiter.protocol);
+        let mut out = Writer::with_capacity(waiter.protocol, ANSWER_BYTES);
         let limits = &batch.config.clients.client_output_buffer_limit;
         out.set_bytes_max(waiter.client.output_bytes_max(limits));
         let mut session = Session::new(waiter.client.clone(), &task.user);
@@ -137,7 +140,7 @@ fn serve_key(
             });
         // Its slots were locked, so its events are sent.
         debug_assert!(deferred.is_none());
-        found = Some(left);
+        walk.found = Some(left);
         let bytes = out.overflow_bytes();
         if let Some(bytes) = bytes {
             node.clients.registry.end_unbuilt(&waiter.client, bytes);

@@ -339,9 +339,7 @@ impl Connection {
             cold_path();
             return self.reply_long(socket);
         }
-        for message in info.outbox.take() {
-            self.out.raw(&message);
-        }
+        info.outbox.move_to(&mut self.out);
         self.note_sizes();
         self.count_memory();
         !self.session.info.is_killed()

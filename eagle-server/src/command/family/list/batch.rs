@@ -73,6 +73,7 @@ fn blmovem(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         Block {
             keys: &[source],
             awaited: Awaited::kind(Kind::List),
+            line: None,
             deadline_ms,
             also_locked: &[destination],
             nothing: Nothing::NullArray,

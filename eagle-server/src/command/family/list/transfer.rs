@@ -186,6 +186,7 @@ fn transfer_or_wait(
         Block {
             keys: &[keys.0],
             awaited: Awaited::kind(Kind::List),
+            line: None,
             deadline_ms,
             also_locked: &[keys.1],
             nothing: Nothing::Null,

@@ -144,6 +144,7 @@ fn take_or_wait(
         Block {
             keys,
             awaited: Awaited::kind(Kind::List),
+            line: None,
             deadline_ms,
             also_locked: &[],
             nothing: Nothing::NullArray,

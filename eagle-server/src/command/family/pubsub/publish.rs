@@ -23,7 +23,7 @@ pub(super) const PUBLISH: Command = Command::new(
         "2.0.0",
         "Send a message to a channel's subscribers, on all nodes",
     )
-    .complexity("O(R + P) for R receivers and P subscribed patterns")
+    .complexity("O(R + P) for R receivers and P patterns that share plain text with the channel")
     .syntax("channel message"),
 )
 .flags(FLAGS)

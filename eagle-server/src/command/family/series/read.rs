@@ -57,6 +57,7 @@ pub(super) fn read(cx: &mut Context<'_>, args: Args<'_>) -> Outcome {
     let block = Block {
         keys,
         awaited: ANY_CHANGE,
+        line: None,
         deadline_ms,
         also_locked: &[],
         nothing: Nothing::NullArray,

@@ -7,10 +7,11 @@ use crate::command::request::blocking::{Block, Blocked, Nothing, Served};
 use crate::command::request::context::{Context, Flow, Outcome};
 use crate::command::request::errors::CommandError;
 use crate::node::Node;
-use crate::session::{Answer, Awaited, ReadyKey};
+use crate::session::{Answer, Awaited, Line, ReadyKey};
 use eagle_base::clock::unix_ms;
 use eagle_core::resp::Protocol;
 use eagle_core::store::{Kind, StreamId};
+use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -55,6 +56,7 @@ pub(super) fn block(
             kind: Kind::Stream,
             loss: caller.is_group,
         },
+        line: line(request, is_repeated),
         deadline_ms,
         also_locked: if is_repeated { request.keys } else { &[] },
         nothing: Nothing::NullArray,
@@ -68,6 +70,23 @@ pub(super) fn block(
         }
         (flow, _) => flow,
     })
+}
+
+/// Consumers of one group that read the same streams stand in one line. With CLAIM, each has its own terms.
+fn line(request: &ReadRequest<'_>, is_repeated: bool) -> Option<Line> {
+    /// The queue of each key hashes the line, so the work for many keys would be quadratic.
+    const KEYS_MAX: usize = 64;
+    let consumer = request.consumer?;
+    if consumer.min_idle.is_some() || request.keys.len() > KEYS_MAX {
+        return None;
+    }
+    let mut line: SmallVec<u8, 128> = SmallVec::new();
+    line.push(u8::from(is_repeated));
+    for name in request.keys.iter().chain([&consumer.group]) {
+        line.extend(name.len().to_le_bytes());
+        line.extend(*name);
+    }
+    Some(line.as_slice().into())
 }
 
 /// With CLAIM: the earliest time at which an entry will have waited long enough.

@@ -78,6 +78,7 @@ fn pop_or_wait(cx: &mut Context<'_>, args: Args<'_>, end: End) -> Outcome {
         Block {
             keys,
             awaited: Awaited::kind(Kind::Zset),
+            line: None,
             deadline_ms,
             also_locked: &[],
             nothing: Nothing::NullArray,
@@ -138,6 +139,7 @@ fn bzmpop(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         Block {
             keys: request.keys,
             awaited: Awaited::kind(Kind::Zset),
+            line: None,
             deadline_ms,
             also_locked: &[],
             nothing: Nothing::NullArray,

@@ -136,6 +136,7 @@ fn bzmove(cx: &mut Context<'_>, mut args: Args<'_>) -> Outcome {
         Block {
             keys: &[source],
             awaited: Awaited::kind(Kind::Zset),
+            line: None,
             deadline_ms,
             also_locked: &[destination],
             nothing: Nothing::NullArray,

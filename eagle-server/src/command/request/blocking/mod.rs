@@ -4,7 +4,7 @@
 //!   handler finds nothing --cx.block--> waiter in node.blocked        slots of its keys locked
 //!   another command changes a key, commits, and then, on its own thread:
 //!     for each key that this has made ready for somebody, in the order of the changes  [serve]
-//!       for each waiter that the key's type concerns, in the order they blocked
+//!       for each waiter that the key's type concerns, in the order they blocked, but not behind one of its line that got nothing
 //!         claim it . run its `serve` in a view of its own . commit
 //!     answer all who were served
 //!   the answer wakes the waiter's connection, which sends it and goes on reading requests
@@ -71,7 +71,7 @@ use super::context::{Context, Flow, Outcome};
 use super::errors::CommandError;
 use super::table::Entry;
 use crate::node::{Node, Thread};
-use crate::session::{Answer, Arrival, Awaited, ReadyKey, SlotPair, Waiter, timed_out};
+use crate::session::{Answer, Arrival, Awaited, Line, ReadyKey, SlotPair, Waiter, timed_out};
 use eagle_acl::Identity;
 use eagle_base::clock::until_after;
 use eagle_cluster::Namespace;
@@ -109,6 +109,8 @@ pub struct Block<'k> {
     /// The keys, any of which will do.
     pub keys: &'k [&'k [u8]],
     pub awaited: Awaited,
+    /// Set if the key may still exist after its data were given to other clients that wait for the same.
+    pub line: Option<Line>,
     /// From [`seconds`] or [`milliseconds`].
     pub deadline_ms: Option<u64>,
     /// Keys that `serve` touches besides the one that became ready.
@@ -213,6 +215,7 @@ impl Context<'_> {
             db: self.db(),
             protocol: self.out.protocol(),
             awaited: block.awaited,
+            line: block.line,
             task: Box::new(task),
             deadline_ms: block.deadline_ms,
             keys: block.keys.iter().map(|key| Box::from(*key)).collect(),

@@ -175,6 +175,7 @@ impl Waiting {
             db: self.dialect.db,
             protocol: self.dialect.protocol,
             awaited: Awaited::kind(Kind::String),
+            line: None,
             task: Box::new(Abroad {
                 slot: self.slot,
                 owner,
