@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Processor time for a request, and memory for a key, of one or more EagleDB binaries beside Redis 8.8 and Valkey 9.1.
 
-The cases are those of the PyPI package redis-benchmarks-specification, traffic of applications (app-...), and commands that are easily
-costly (costly-...). A case's figure is the better peer's time over EagleDB's. README.md has the method.
+The cases are those of the PyPI package redis-benchmarks-specification, traffic of applications (app-...), waiting workers and subscribers
+(messages-...), and commands that are easily costly (costly-...). A case's figure is the better peer's time over EagleDB's. README.md has
+the method.
 
   table.py before=OLD after=NEW --minutes 12                       the whole table
   table.py NEW --cases 'app-bullmq|cjson'                          some cases
@@ -28,7 +29,7 @@ from pathlib import Path
 import memory
 from harness import free_ports
 from servers import peers
-from workloads import applications, bullmq, cache, costly, sender, setups, specification
+from workloads import applications, bullmq, cache, costly, messages, sender, setups, specification
 from workloads.measuring import WARM_UP, Bench
 from workloads.model import WORK, Case
 from workloads.report import NOT_REACHED, Report
@@ -77,7 +78,7 @@ def named(programs: Sequence[str]) -> dict[str, list[str]]:
 def select(options: argparse.Namespace) -> tuple[list[Case], dict[str, str]]:
     wanted = re.compile(options.cases)
     cases, left_out = specification.cases(wanted, options.full)
-    own = [*cache.cases(), *applications.cases(), *costly.cases()]
+    own = [*cache.cases(), *applications.cases(), *messages.cases(), *costly.cases()]
     if shutil.which("npm"):
         own += bullmq.cases()
     else:

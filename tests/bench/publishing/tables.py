@@ -9,7 +9,7 @@ from typing import Any
 
 import fixed_rate
 import jobs
-from workloads.model import APPLICATIONS, CACHE, COSTLY, PACKAGE
+from workloads.model import APPLICATIONS, CACHE, COSTLY, MESSAGES, PACKAGE
 from workloads.report import NOT_REACHED, table
 
 from .parts import JOBS, OURS, PARTS, REDIS, RESTART, RESTART_KEYS, VALKEY
@@ -27,6 +27,7 @@ GROUPS: dict[str, Callable[[Record], bool]] = {
     "open to tuning": lambda case: not case["held_out"],
     "`redis-benchmarks-specification`": lambda case: case["group"] == PACKAGE,
     "job queues, rate limiters, sessions": lambda case: case["group"] == APPLICATIONS,
+    "waiting workers, subscribers": lambda case: case["group"] == MESSAGES,
     "large values, costly commands": lambda case: case["group"] == COSTLY,
     "a plain cache": lambda case: case["group"] == CACHE,
     "Lua scripts, of any group": lambda case: case["lua"],

@@ -17,7 +17,7 @@ from pathlib import Path
 # Downloads, the compiled sender and results. Git ignores the directory.
 WORK = Path(__file__).resolve().parent.parent / ".work"
 
-PACKAGE, APPLICATIONS, COSTLY, CACHE = "package", "applications", "costly", "cache"
+PACKAGE, APPLICATIONS, COSTLY, CACHE, MESSAGES = "package", "applications", "costly", "cache", "messages"
 
 Words = tuple[bytes, ...]
 

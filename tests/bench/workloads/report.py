@@ -9,7 +9,7 @@ from pathlib import Path
 import memory
 
 from .measuring import Result, Sample
-from .model import APPLICATIONS, CACHE, COSTLY, PACKAGE, Case
+from .model import APPLICATIONS, CACHE, COSTLY, MESSAGES, PACKAGE, Case
 from .sharing import Effect, effect
 
 GROUPS: dict[str, Callable[[Case], bool]] = {
@@ -18,6 +18,7 @@ GROUPS: dict[str, Callable[[Case], bool]] = {
     "cache": lambda case: case.group == CACHE,
     "package": lambda case: case.group == PACKAGE,
     "applications": lambda case: case.group == APPLICATIONS,
+    "messages": lambda case: case.group == MESSAGES,
     "Lua": lambda case: case.is_lua,
     "costly commands": lambda case: case.group == COSTLY,
 }
@@ -117,7 +118,7 @@ class Report:
         head = ["case", *self.ours, "rounds", *(f"{name}'s replica" for name in self.ours),
                 *(f"{name}, µs" for name in (*self.ours, *self.peers)), "requests", "clients", "scale", "keys found", "empty replies"]
         measured = sorted((result for result in self.results if result.samples), key=lambda r: self.figures(r).get(self.ours[-1], 0))
-        for group in (CACHE, APPLICATIONS, COSTLY, PACKAGE):
+        for group in (CACHE, APPLICATIONS, MESSAGES, COSTLY, PACKAGE):
             if rows := [self.row(result) for result in measured if result.case.group == group]:
                 parts += [f"## Cases: {group}\n", table(head, rows)]
         if self.memory:
