@@ -6,6 +6,7 @@ last phase matters: at full speed, a pool on a disk keeps no spare space. A rati
 
   whole   all memory that the server has taken since its start. For EagleDB that is the heap and the pool's cached pages, mapped or not.
   data    for EagleDB, only the pool's pages that hold data, and the access times. This leaves out the amounts that do not grow.
+  heap    the part of `whole` that is not in the pool.
   CPU     the CPU time of the slow phase, in ms. It includes the work that the phase before has left to the compressor.
 
 The first run takes some minutes more, to install the libraries and to make the traces. It needs `fincore` of util-linux.
@@ -28,7 +29,7 @@ PRESETS = {"no preset": [], "durable": ["--preset", "durable"], "cache": ["--pre
 FAST_PIECES = (TURNOVERS - 1) * PIECES
 PIECES_A_SECOND = PIECES // 100
 SECONDS_MAX = 100
-MEASURES = ("whole", "data")
+MEASURES = ("whole", "data", "heap")
 
 
 class Subject:
@@ -52,7 +53,7 @@ class Subject:
             return dict.fromkeys(MEASURES, heap)
         pool = Path(f"/proc/{self.server.pid}/cwd/eagle.pool")
         cached = subprocess.run(["fincore", "--bytes", "--noheadings", "--output", "RES", pool], check=True, capture_output=True).stdout
-        return {"whole": heap + int(cached), "data": int(info["allocator_active"]) + int(info["pool_clock_bytes"])}
+        return {"whole": heap + int(cached), "data": int(info["allocator_active"]) + int(info["pool_clock_bytes"]), "heap": heap}
 
     def cpu_seconds(self) -> float:
         return sum(int(task.read_text().split()[0]) for task in Path(f"/proc/{self.server.pid}/task").glob("*/schedstat")) / 1e9
@@ -77,7 +78,7 @@ def print_table(measure: str, found: dict[str, dict[str, dict[str, float]]], our
         taken = {name: figures[measure] for name, figures in servers.items()}
         best = min(figure for name, figure in taken.items() if name not in ours)
         for name in ours:
-            ratios[name].append(best / taken[name])
+            ratios[name].append(best / max(taken[name], 0.1))
         cells = (f"{figure:.1f}" + (f" ({ratios[name][-1]:.2f})" if name in ours else "") for name, figure in taken.items())
         print(f"| {dataset} | {' | '.join(cells)} |")
     means = {name: f"**{statistics.geometric_mean(each):.2f}** ({min(each):.2f})" for name, each in ratios.items()}
@@ -92,6 +93,7 @@ def main() -> None:
     parser.add_argument("--datasets", nargs="+", choices=DATASETS, default=list(DATASETS), metavar="NAME")
     parser.add_argument("--megabytes", type=int, default=40, help="about the size of each dataset in Redis")
     parser.add_argument("--seconds", type=int, default=70, choices=range(1, SECONDS_MAX + 1), metavar="N", help="of the slow phase")
+    parser.add_argument("--rest", type=int, default=0, metavar="N", help="seconds without requests before the measurement")
     parser.add_argument("--directives", type=shlex.split, default=[], help="more arguments for EagleDB, in one word")
     options = parser.parse_args()
     ours = {name: [options.binary, *PRESETS[name], *options.directives] for name in options.presets}
@@ -111,6 +113,7 @@ def main() -> None:
             play(everyone, FAST_PIECES + number)
             time.sleep(max(0, began + (number + 1) / PIECES_A_SECOND - time.monotonic()))
         print(f"The slow phase took {time.monotonic() - began:.0f} s.")
+        time.sleep(options.rest)
         found = {
             dataset: {name: it.taken() | {"CPU": 1000 * (it.cpu_seconds() - spent[it])} for name, it in servers.items()}
             for dataset, servers in subjects.items()

@@ -297,6 +297,13 @@ impl Mapping {
         runs.flatten().unwrap_or_default()
     }
 
+    /// The whole pages within a range that are in memory.
+    pub fn present(&self, bytes: Range<u64>) -> Vec<Range<u64>> {
+        let pages = pages_within(bytes, self.page_bytes);
+        let runs = (!pages.is_empty()).then(|| self.runs(pages, true).ok());
+        runs.flatten().unwrap_or_default()
+    }
+
     /// Whether anything was ever written to a range of the file, and not discarded.
     pub fn has_data(&self, bytes: &Range<u64>) -> bool {
         let data = |file| fs::seek(file, SeekFrom::Data(bytes.start));
@@ -402,7 +409,12 @@ impl Mapping {
             Ok(_) | Err(Errno::NXIO) => return Ok(None),
             Err(error) => return Err(error.into()),
         };
-        let bytes = pages_around(at..end.min(at + len), self.page_bytes);
+        let mut bytes = pages_around(at..end.min(at + len), self.page_bytes);
+        // The test comes first, because the search for a hole may go through the whole file.
+        if !self.has_data(&(bytes.end - 1..bytes.end)) {
+            let hole = fs::seek(file, SeekFrom::Hole(at))?.max(at + 1);
+            bytes.end = bytes.end.min(hole.next_multiple_of(self.page_bytes));
+        }
         // The kernel reads only as much for one piece of advice as the disk takes in one request, or as it reads ahead. If
         // that is less than usual, the second round asks for the rest page by page.
         for piece_bytes in [cache::ADVISED_BYTES_MAX, self.page_bytes] {

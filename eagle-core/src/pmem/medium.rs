@@ -35,7 +35,9 @@ use short_copy::copy;
 #[cfg(test)]
 use std::panic::Location;
 use std::{
-    io, ptr,
+    io,
+    ops::Range,
+    ptr,
     sync::OnceLock,
     sync::atomic::{AtomicBool, AtomicU64, Ordering, compiler_fence},
 };
@@ -682,8 +684,7 @@ impl Medium {
     }
 
     /// Prepares a range whose content nobody needs any more, so that stores to it need not wait for the disk. The caller is pinned.
-    pub fn expect_overwrite(&self, at: Offset, len: u64) {
-        let bytes = at.raw()..at.raw() + len;
+    pub fn expect_overwrite(&self, bytes: Range<u64>) {
         self.sealer().reuse(bytes.clone());
         self.map.expect_overwrite(bytes);
     }

@@ -16,6 +16,7 @@
 use super::{MediumKind, Pool, map::Mapping, own_blocks};
 use crate::process::Reclaim;
 use std::io;
+use std::ops::Range;
 
 /// So many bytes of the file are written again in one step.
 const STEP_BYTES: u64 = 16 << 20;
@@ -236,6 +237,14 @@ impl PoolDisk<'_> {
             self.map().release(end);
         }
         Some(watch.kept_end > 0)
+    }
+
+    /// Lets go of pages that [`PoolDisk::keep_in_memory`] has locked, until their next use. Pages that a failure holds stay.
+    pub(super) fn unmap_locked(&self, bytes: Range<u64>) {
+        let watch = self.pool.shared().disk.lock();
+        if watch.kept_end > 0 && watch.failure.is_none() {
+            self.map().unmap_locked(bytes);
+        }
     }
 
     /// Bytes of the pool that the kernel has taken out of memory, and that were not needed since; `None` if it does not tell. The

@@ -34,6 +34,7 @@
 //! After the data there is a word for each complete piece of 4096 stream bytes: its CRC-32C and its number. They serve
 //! to read a ring whose medium cannot be trusted, and are checked by [`check`].
 
+mod cold;
 mod reader;
 mod rescue;
 mod stale;
@@ -166,6 +167,10 @@ struct Producer {
     given_up: u64,
     /// At most so many bytes below the floor are not erased.
     left_behind: u64,
+    /// Stores before this position need not wait for the disk.
+    prepared: u64,
+    /// The bytes before this position may be only on the disk.
+    cold_end: u64,
 }
 
 /// A thread or task that waits for the stream to grow.
@@ -328,6 +333,9 @@ impl Ring {
             producer.expect_large(head);
         }
         self.raise_floor(medium, &mut producer, head);
+        if head > producer.prepared {
+            producer.prepare(medium, head);
+        }
         Some(Append {
             ring: self,
             medium,
@@ -352,15 +360,6 @@ impl Ring {
 
     #[cold]
     fn set_floor(&self, medium: &Medium, producer: &mut Producer, floor: u64) {
-        let before = producer.floor;
-        self.store_floor(medium, producer, floor);
-        if floor <= producer.head {
-            let (at, len) = producer.place.stretch(before, floor - before);
-            medium.expect_overwrite(at, len);
-        }
-    }
-
-    fn store_floor(&self, medium: &Medium, producer: &mut Producer, floor: u64) {
         producer.rescue_below(medium, floor);
         let before = std::mem::replace(&mut producer.floor, floor);
         producer.left_behind = producer.left_behind.saturating_add(floor - before);
@@ -566,7 +565,10 @@ impl Pool {
             new.data = tx.alloc(block_bytes(bytes) as usize)?;
             if old.bytes != 0 {
                 let block = block_bytes(old.bytes) as usize;
-                if self.medium().check(old.data, block).is_ok() {
+                let cold = producer.floor..producer.cold_end;
+                if old.fetch(self.medium(), cold).is_ok()
+                    && self.medium().check(old.data, block).is_ok()
+                {
                     floor = producer
                         .floor
                         .max(producer.head.saturating_sub(bytes - STEP_BYTES));
@@ -590,7 +592,7 @@ impl Pool {
             .allocated_bytes
             .store(new.allocated_bytes(), Ordering::Release);
         producer.place = new;
-        producer.left_behind = 0;
+        (producer.left_behind, producer.prepared, producer.cold_end) = (0, 0, 0);
         producer.floor = floor;
         ring.floor.store(floor, Ordering::Release);
         ring.size.is_on.store(bytes != 0, Ordering::Release);
@@ -702,7 +704,7 @@ impl Rebased<'_> {
         let producer = &mut *self.producer;
         (producer.head, producer.floor) = (head, head);
         producer.state = NO_STATE;
-        producer.left_behind = u64::MAX;
+        (producer.left_behind, producer.prepared, producer.cold_end) = (u64::MAX, 0, 0);
         producer.given_up += 1;
         producer.rescues.clear();
         producer.archiver = None;

@@ -1,7 +1,13 @@
 //! The heap of the process.
 
+#[cfg(target_env = "gnu")]
+mod arenas;
+
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
+
+/// A thread's part of the heap is worth trimming once the thread has allocated a block of this size.
+const LARGE_BYTES: i64 = 64 << 10;
 
 thread_local! {
     static BALANCE: Cell<i64> = const { Cell::new(0) };
@@ -26,10 +32,13 @@ fn counted(block: *mut u8, bytes: i64) -> *mut u8 {
     if !block.is_null() {
         BALANCE.set(BALANCE.get().wrapping_add(bytes));
     }
+    if bytes >= LARGE_BYTES {
+        arenas::note_own();
+    }
     block
 }
 
-// SAFETY: each call goes to `System` unchanged. The count has no destructor, so its use neither allocates nor unwinds.
+// SAFETY: each call goes to `System` unchanged. The bookkeeping has no destructor, never calls this allocator, and does not unwind.
 unsafe impl GlobalAlloc for CountingAllocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -67,13 +76,22 @@ pub fn give_back_heap() {
     }
 }
 
+/// Like [`give_back_heap`]. After [`keep_heap_small`], it also returns the free memory that each thread keeps for its next large blocks.
+pub fn give_back_whole_heap() {
+    arenas::trim_ends();
+    give_back_heap();
+}
+
 /// From now on, large blocks go back to the operating system when they are freed. Otherwise glibc lets each thread keep up to
 /// 64 MiB at the end of its heap, which [`give_back_heap`] does not reach.
 pub fn keep_heap_small() {
-    #[cfg(target_env = "gnu")]
-    // SAFETY: may be called at any time, from any thread.
-    unsafe {
-        libc::mallopt(libc::M_MMAP_THRESHOLD, 4 << 20);
-        libc::mallopt(libc::M_TRIM_THRESHOLD, 4 << 20);
-    }
+    arenas::keep_small();
+}
+
+/// Other allocators keep nothing for each thread.
+#[cfg(not(target_env = "gnu"))]
+mod arenas {
+    pub fn note_own() {}
+    pub fn keep_small() {}
+    pub fn trim_ends() {}
 }

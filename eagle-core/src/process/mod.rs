@@ -18,7 +18,7 @@ pub use bus_error::report_bus_errors;
 pub(crate) use bus_error::{PageFaults, handle_page_faults};
 pub use collation::Collation;
 pub use hangup::{has_unread, hung_up, hung_up_or_closed};
-pub use heap::{CountingAllocator, give_back_heap, keep_heap_small};
+pub use heap::{CountingAllocator, give_back_heap, give_back_whole_heap, keep_heap_small};
 pub use processor_timer::ProcessorTimer;
 pub use receiver::{Receiver, receive};
 pub(crate) use reclaim::Reclaim;

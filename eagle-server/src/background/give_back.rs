@@ -6,16 +6,18 @@
 //! - It checks the free space on the pool's disk, and keeps some disk space reserved for the pool.
 //! - It gives the pool's file its own disk blocks where the file shares blocks with a copy.
 //! - It [erases](super::erasure) removed data.
+//! - It takes the [older part of the replication backlog](super::cold_backlog) out of memory.
 //! - It keeps a cache within the memory limit of its container.
 
 use crate::background::cache_size::Follower;
+use crate::background::cold_backlog::Cooler;
 use crate::background::erasure::Eraser;
 use crate::background::pool_disk::Unsharing;
 use crate::node::Node;
 use crate::node::spare_time::SpareTime;
 use eagle_base::config::topic::StringCompression;
 use eagle_base::progress;
-use eagle_core::process::{give_back_heap, keep_heap_small};
+use eagle_core::process::{give_back_heap, give_back_whole_heap, keep_heap_small};
 use eagle_metrics::resident::Resident;
 use std::sync::atomic::Ordering::Relaxed as RELAXED;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -40,34 +42,36 @@ const SEARCH_HEAP_BYTES_MIN: u64 = 32 << 20;
 const SEARCH_DUTY: u32 = 50;
 const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// It is also released when the heap has grown by this many bytes, as by the buffers of a snapshot. The heap is measured at this interval,
-/// and never while the data rest.
+/// It is also released when the heap has grown by this many bytes, as by the buffers of a snapshot. The heap is measured at this interval.
 const GROWTH_BYTES_MIN: u64 = 2 << 20;
 const GROWTH_PERIOD: Duration = Duration::from_secs(5);
 
 /// The state of releasing the heap after it has grown.
+///
+/// What has made it grow may still be in use at the release. So more releases follow, each after twice the pause of the last.
 struct Growth {
     due_at: Instant,
-    /// The node's count of changes at the last two measurements. A snapshot may end after the last write.
-    changes: [u64; 2],
     /// The smallest size of the heap since the last release.
     least_bytes: u64,
+    /// The measurements since the last one that has found growth.
+    looks: u64,
 }
 
 impl Growth {
     fn follow(&mut self, node: &Node) {
-        let (now, changes) = (Instant::now(), node.changes());
-        if now < self.due_at || self.changes == [changes; 2] {
+        let now = Instant::now();
+        if now < self.due_at {
             return;
         }
-        self.changes = [self.changes[1], changes];
         let heap_bytes = || node.heap_bytes(&Resident::read());
-        self.least_bytes = match heap_bytes() {
-            bytes if bytes < self.least_bytes + GROWTH_BYTES_MIN => bytes.min(self.least_bytes),
-            _ => {
-                give_back_heap();
-                heap_bytes()
-            }
+        let bytes = heap_bytes();
+        let has_grown = bytes >= self.least_bytes + GROWTH_BYTES_MIN;
+        self.looks = if has_grown { 1 } else { self.looks + 1 };
+        self.least_bytes = if self.looks.is_power_of_two() {
+            give_back_whole_heap();
+            heap_bytes()
+        } else {
+            bytes.min(self.least_bytes)
         };
         self.due_at = now + GROWTH_PERIOD.max(now.elapsed() * SEARCH_DUTY);
     }
@@ -83,11 +87,12 @@ pub fn run(node: &Node, stop: &AtomicBool) {
     let (mut released, mut given_back) = (0, 0);
     let mut growth = Growth {
         due_at: Instant::now() + GROWTH_PERIOD,
-        changes: [0; 2],
         least_bytes: 0,
+        looks: 0,
     };
     let mut cache_size = Follower::new(node);
     let mut eraser = Eraser::new();
+    let mut cooler = Cooler::new(node);
     while progress::goes_on(stop) {
         node.rest(PERIOD, eraser.is_busy());
         if let Some(cache_size) = &mut cache_size {
@@ -139,6 +144,7 @@ pub fn run(node: &Node, stop: &AtomicBool) {
         }
         if !node.process.debug.cron_paused.load(Ordering::Relaxed) {
             eraser.follow(node);
+            cooler.follow(node, stop);
         }
     }
 }

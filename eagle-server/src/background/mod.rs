@@ -5,6 +5,7 @@ mod attempts;
 mod audited_topology;
 mod cache_size;
 mod clocks;
+mod cold_backlog;
 mod compression;
 pub mod cron;
 mod damage;

@@ -17,7 +17,7 @@ use eagle_core::pmem::MediumKind;
 use std::time::Instant;
 
 /// The kernel writes a changed page after this time, by default.
-const WRITE_BACK_S: f64 = 30.0;
+pub(super) const WRITE_BACK_S: f64 = 30.0;
 
 /// A write should cost the disk at most this many times its bytes.
 const COST_MAX: f64 = 3.0;

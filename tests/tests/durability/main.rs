@@ -36,6 +36,7 @@ mod failed_writes;
 mod failing_disk;
 mod file_law;
 mod fitting;
+mod fixed_memory;
 mod following;
 mod full_disk;
 mod full_pool;

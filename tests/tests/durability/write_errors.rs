@@ -314,7 +314,9 @@ fn a_pool_is_not_trusted_after_its_file_system_has_shut_down() {
     below.empty();
     let place = disk.dir().display().to_string();
     run(&["xfs_io", "-x", "-c", "shutdown -f", &place]);
-    let _ = server.client().try_call(&["SET", "new", &value(0, 0)]);
+    // A short value may fit into pages that are writable already.
+    let long = value(0, 0).repeat(10);
+    let _ = server.client().try_call(&["SET", "new", &long]);
     server.wait_killed_by(Signal::BUS);
     let log = server.log();
     let cause = format!("of {place}/pool. The likely cause: its file system has failed");

@@ -146,6 +146,20 @@ impl Mapping {
         }
     }
 
+    /// Whether [`Mapping::drop_cached`] frees memory, and does so without flushing the cache of the disk.
+    pub fn drops_cheaply(&self) -> bool {
+        self.syncs_ranges
+    }
+
+    /// Unmaps pages although they are locked, so that [`Mapping::drop_cached`] can drop them. Does nothing before Linux 5.18.
+    pub fn unmap_locked(&self, bytes: Range<u64>) {
+        let (address, len) = (self.address(bytes.start), bytes.end - bytes.start);
+        if self.file.is_some() {
+            // SAFETY: as in `unmap`.
+            unsafe { libc::madvise(address, len as usize, libc::MADV_DONTNEED_LOCKED) };
+        }
+    }
+
     fn unmap(&self, ranges: &[Range<u64>]) {
         let span = |bytes: &Range<u64>| libc::iovec {
             iov_base: self.address(bytes.start),

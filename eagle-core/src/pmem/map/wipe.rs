@@ -6,6 +6,7 @@ use crate::pmem::erasure::pieces;
 use crate::pmem::layout::{FRAME_BYTES, PAGE_BYTES};
 use rustix::fs::{self, FallocateFlags, SeekFrom};
 use rustix::io::Errno;
+use std::fs::File;
 use std::io;
 use std::ops::Range;
 
@@ -23,21 +24,8 @@ impl Mapping {
             Ok(_) | Err(Errno::NXIO) => return Ok(()),
             Err(error) => return Err(error.into()),
         };
-        let has_room = || {
-            fs::fstatvfs(file)
-                .is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) >= FREE_BYTES_MIN)
-        };
-        if self.kind == MediumKind::File && !self.needs_new_blocks() && has_room() {
-            // This neither reads nor writes the data, and drops their pages from memory.
-            let (how, len) = (
-                FallocateFlags::ZERO_RANGE | FallocateFlags::KEEP_SIZE,
-                bytes.end - bytes.start,
-            );
-            match fs::fallocate(file, how, bytes.start, len) {
-                Ok(()) => return Ok(()),
-                Err(Errno::OPNOTSUPP) => {}
-                Err(_) => self.allocate(bytes.start, len)?,
-            }
+        if self.zero_range(&bytes)? {
+            return Ok(());
         }
         let mut frame = [0; FRAME_BYTES as usize];
         let stored = pieces(bytes, PAGE_BYTES).filter(|piece| self.has_data(piece));
@@ -50,5 +38,25 @@ impl Mapping {
             written(part);
         }
         Ok(())
+    }
+
+    /// Has the file system zero whole frames that nobody accesses. That neither reads nor writes the data, and drops their pages from
+    /// memory. Returns whether it did. The frames keep their storage.
+    pub fn zero_range(&self, bytes: &Range<u64>) -> io::Result<bool> {
+        let has_room = |file: &&File| {
+            fs::fstatvfs(file)
+                .is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) >= FREE_BYTES_MIN)
+        };
+        let is_in_place = self.kind == MediumKind::File && !self.needs_new_blocks();
+        let Some(file) = self.file.as_ref().filter(|_| is_in_place).filter(has_room) else {
+            return Ok(false);
+        };
+        let how = FallocateFlags::ZERO_RANGE | FallocateFlags::KEEP_SIZE;
+        let len = bytes.end - bytes.start;
+        match fs::fallocate(file, how, bytes.start, len) {
+            Ok(()) => Ok(true),
+            Err(Errno::OPNOTSUPP) => Ok(false),
+            Err(_) => self.allocate(bytes.start, len).map(|()| false),
+        }
     }
 }

@@ -136,7 +136,7 @@ impl RingReader {
     fn read_piece(&self, into: &mut [u8]) -> Result<(usize, bool), Lapped> {
         let _guard = crate::sync::pin();
         loop {
-            let (place, head) = {
+            let (place, head, cold_end) = {
                 let mut producer = self.shared.ring.producer.lock();
                 if let Some((chunk, skip)) = self.rescued(&mut producer) {
                     drop(producer);
@@ -147,10 +147,14 @@ impl RingReader {
                 if self.has_lost(&producer) {
                     return Err(Lapped);
                 }
-                (producer.place, producer.head)
+                (producer.place, producer.head, producer.cold_end)
             };
             let len = (head - self.position).min(into.len() as u64) as usize;
             let medium = &self.shared.heap.medium;
+            if self.position < cold_end {
+                let cold = self.position..cold_end.min(self.position + len as u64);
+                place.fetch(medium, cold).or(Err(Lapped))?;
+            }
             (place.read(medium, self.position, &mut into[..len])).or(Err(Lapped))?;
             fence(Ordering::Acquire);
             if self.shared.ring.floor.load(Ordering::Relaxed) <= self.position {

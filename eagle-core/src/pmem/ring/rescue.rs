@@ -22,7 +22,7 @@ pub(super) struct Rescue {
     pub number: u64,
     /// The chunks have the stream from position `from` to `end`. The ring has the rest.
     from: u64,
-    end: u64,
+    pub end: u64,
     chunks: VecDeque<Chunk>,
     bytes_max: u64,
     /// For a reader that holds: writers wait rather than overwrite the bytes from here on. It is between the floor and `end`.
@@ -107,7 +107,7 @@ impl Producer {
 
     /// Copies the unread bytes of readers that the new `floor` would lap. A reader that is too far behind is lapped.
     pub(super) fn rescue_below(&mut self, medium: &Medium, floor: u64) {
-        let (place, head) = (self.place, self.head);
+        let (place, head, cold_end) = (self.place, self.head, self.cold_end);
         self.rescues.retain_mut(|rescue| {
             if rescue.end >= floor.min(head) {
                 rescue.hold = rescue.hold.map(|at| at.max(floor.min(head)));
@@ -117,7 +117,8 @@ impl Producer {
                 return false;
             }
             let mut bytes = vec![0; (head - rescue.end) as usize];
-            let read = place.read(medium, rescue.end, &mut bytes);
+            let read = (place.fetch(medium, rescue.end..cold_end))
+                .and_then(|()| place.read(medium, rescue.end, &mut bytes));
             read.map(|()| rescue.push(Arc::new(bytes))).is_ok()
         });
     }

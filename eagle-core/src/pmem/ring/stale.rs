@@ -1,6 +1,7 @@
 //! The log ring's part of [erasure](crate::pmem::erasure): the bytes below the floor are stale until records overwrite them.
 
 use super::{Medium, Pool, Producer, Ring};
+use std::ops::Range;
 
 /// Writers wait while a step erases this many bytes.
 const STEP_BYTES: u64 = 64 << 10;
@@ -10,6 +11,20 @@ impl Producer {
     fn stale_bytes(&self) -> u64 {
         let kept = self.head.saturating_sub(self.floor);
         self.left_behind.min(self.place.bytes.saturating_sub(kept))
+    }
+
+    /// The range of the file that the next step erases. It ends at a multiple of the step, so that most ranges are whole pages.
+    fn oldest_stale(&self) -> Option<Range<u64>> {
+        let stale = Some(self.stale_bytes()).filter(|stale| *stale > 0)?;
+        let start = self.floor + self.place.bytes - stale;
+        let (at, len) = (self.place).stretch(start, stale.min(STEP_BYTES - start % STEP_BYTES));
+        Some(at.raw()..at.raw() + len)
+    }
+
+    /// Notes that the oldest stale bytes are erased. Returns whether more are left.
+    fn note_erased(&mut self, bytes: &Range<u64>) -> bool {
+        self.left_behind = self.stale_bytes() - (bytes.end - bytes.start);
+        self.left_behind > 0
     }
 }
 
@@ -24,27 +39,32 @@ impl Ring {
 
     /// Erases the oldest stale bytes. Returns whether more are left.
     pub(in crate::pmem) fn erase_step(&self, medium: &Medium) -> bool {
-        let next = |producer: &Producer| {
-            let (stale, place) = (producer.stale_bytes(), producer.place);
-            let (at, len) = (stale > 0).then(|| {
-                place.stretch(producer.floor + place.bytes - stale, stale.min(STEP_BYTES))
-            })?;
-            Some(at.raw()..at.raw() + len)
-        };
-        // The disk is read without the lock.
-        let Some(bytes) = next(&self.producer.lock()) else {
+        let Some(bytes) = self.producer.lock().oldest_stale() else {
             return false;
         };
-        if medium.map().has_data(&bytes) && medium.map().load_around(bytes).is_err() {
+        let map = medium.map();
+        let is_cold = map.absent(bytes.clone()) == [bytes.clone()];
+        if is_cold && map.has_data(&bytes) {
+            let _pinned = crate::sync::pin();
+            let mut producer = self.producer.lock();
+            if producer.oldest_stale().as_ref() != Some(&bytes) {
+                return producer.stale_bytes() > 0;
+            }
+            medium.sealer().reuse(bytes.clone());
+            if map.zero_range(&bytes).is_ok_and(|is_zero| is_zero) {
+                return producer.note_erased(&bytes);
+            }
+        }
+        // The disk is read without the lock.
+        if map.has_data(&bytes) && map.load_around(bytes).is_err() {
             return false;
         }
         let _pinned = crate::sync::pin();
         let mut producer = self.producer.lock();
-        if let Some(bytes) = next(&producer) {
-            producer.left_behind = producer.stale_bytes() - (bytes.end - bytes.start);
-            medium.erase_written(bytes);
-        }
-        producer.stale_bytes() > 0
+        producer.oldest_stale().is_some_and(|bytes| {
+            medium.erase_written(bytes.clone());
+            producer.note_erased(&bytes)
+        })
     }
 }
 
@@ -56,7 +76,7 @@ impl Pool {
         let needed = producer.lowest_hold().unwrap_or(u64::MAX);
         let floor = position.min(needed).min(producer.head);
         if producer.place.bytes != 0 && floor > producer.floor && self.may_erase() {
-            ring.store_floor(self.medium(), &mut producer, floor);
+            ring.set_floor(self.medium(), &mut producer, floor);
         }
     }
 }

@@ -106,8 +106,10 @@ impl Sealer<'_> {
         let seals: Vec<u32> = frames.clone().map(|frame| table.seal(frame)).collect();
         drop(table);
         let seal = |frame: u64| seals[(frame - frames.start) as usize];
+        // After the first pass of a pool that is not paged, only the cold frames of the log ring are unknown. Their reader verifies them.
+        let skips_unknown = pager.is_none() && self.medium.pass().at == u64::MAX;
         let is_due = |frame: &u64| match self.state(*frame) {
-            FrameState::Unknown => seal(*frame) != 0,
+            FrameState::Unknown => seal(*frame) != 0 && !skips_unknown,
             FrameState::Checked => is_repeated,
             _ => false,
         };

@@ -234,6 +234,32 @@ fn a_damaged_ring_laps_its_reader() {
 }
 
 #[test]
+fn the_cold_part_of_a_ring_is_verified_by_its_reader_alone() {
+    const BYTES: u64 = 1 << 18;
+    let place = Place::filled();
+    let pool = place.open();
+    assert_eq!(damaged_bytes(&pool), 0);
+    (pool.ring_resize(&mut pool.lane(), &pin(), Some(BYTES))).unwrap();
+    pool.ring_append(&RingRecord::as_it_is(&vec![5; BYTES as usize]));
+    let (medium, ring) = (pool.medium(), pool.ring_block().unwrap().0.raw());
+    if !medium.map().drops_cheaply() {
+        return;
+    }
+    let middle = ring + BYTES / 2..ring + BYTES / 2 + PAGE_BYTES;
+    // The threads of other tests may hold up the sealing.
+    while medium.sealer().state(middle.start / FRAME_BYTES) != FrameState::Unknown {
+        medium.map().load_around(middle.clone()).unwrap();
+        round(|from| pool.ring_cool_step(from));
+    }
+    round(|at| pool.seals().recheck_step(at));
+    assert!(medium.map().present(middle.clone()).is_empty());
+    place.flip(middle.start);
+    let read = |from| pool.ring_reader(from, false).unwrap().read(&mut [0; 100]);
+    assert_eq!(read(BYTES / 4), Ok(100));
+    assert!(read(BYTES / 2).is_err());
+}
+
+#[test]
 fn frames_that_were_freed_and_returned_raise_no_alarm() {
     let place = Place::filled();
     let pool = place.open();

@@ -37,6 +37,12 @@ impl Keyspace {
             .ring_resize(&mut self.lock_maker(), guard, kept_bytes)
     }
 
+    /// Takes some of the ring's bytes that no reader needs out of memory. They stay readable on the disk. A round begins with `from` = 0.
+    /// Returns the next `from`, unless the round has ended. The caller must not be pinned.
+    pub fn cool_ring_step(&self, from: u64) -> Option<u64> {
+        self.pool().ring_cool_step(from)
+    }
+
     /// Has the next record state its database again (SELECT). Returns the head before it.
     pub fn forget_ring_state(&self) -> u64 {
         self.pool().ring_forget_state()
