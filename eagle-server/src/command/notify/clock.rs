@@ -9,7 +9,7 @@ use crate::command::request::spec::{Flags, KeyFlags, Traits};
 use crate::command::request::table::Entry;
 use crate::session::Observer;
 use eagle_base::config::EvictionPolicy;
-use eagle_core::pmem::try_undamaged;
+use eagle_core::pmem::{try_reading, try_undamaged};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Bits of the access clock of a key.
@@ -100,7 +100,7 @@ impl Context<'_> {
     pub(in crate::command) fn count_last_use(&self, request: &Request<'_>) {
         if let Some(key) = request.only_key() {
             let next = |clock| self.clock_after(clock);
-            let _ = try_undamaged(|| self.view.note_use(self.db(), key.key(), next));
+            self.try_noting(|| self.view.note_use(self.db(), key.key(), next));
         }
     }
 
@@ -136,8 +136,17 @@ impl Context<'_> {
     pub(in crate::command) fn note_uses<'k>(&self, keys: impl IntoIterator<Item = &'k [u8]>) {
         if !self.node.clients.monitors.is_on(Observer::Modifications) {
             let next = |clock| self.clock_after(clock);
-            // The handler reports damage.
-            let _ = try_undamaged(|| self.view.note_uses(self.db(), keys, next));
+            self.try_noting(|| self.view.note_uses(self.db(), keys, next));
+        }
+    }
+
+    /// Gives up at a key that is damaged, or that the disk cannot read. The handler reports that.
+    #[inline]
+    fn try_noting(&self, note: impl FnOnce()) {
+        if self.node.storage.paging.is_on() {
+            let _ = try_reading(note);
+        } else {
+            let _ = try_undamaged(note);
         }
     }
 
