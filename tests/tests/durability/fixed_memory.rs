@@ -10,7 +10,7 @@ use std::os::unix::fs::FileExt;
 const MB: usize = 1 << 20;
 
 /// Each look at the page cache starts a program.
-const POLL: std::time::Duration = std::time::Duration::from_millis(300);
+const POLL: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// A server whose pool is on a disk. Overlayfs cannot write single pages.
 fn on_disk(launch: Launch) -> Option<Server> {
@@ -42,8 +42,9 @@ fn stream(server: &Server, word: &str, bytes: usize) {
     for_each(&mut server.client(), 0..bytes / 1000, &line);
 }
 
+/// Pages that one round misses wait half a minute for the next.
 fn wait_cold(server: &Server) {
-    wait_until("the backlog to leave the memory", LONG, || {
+    wait_until("the backlog to leave the memory", 2 * LONG, || {
         std::thread::sleep(POLL);
         cached_bytes(server) < 2 * MB
     });
