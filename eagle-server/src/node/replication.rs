@@ -47,6 +47,8 @@ pub(crate) struct AncestryFile {
     pub caught_up_at: Option<u64>,
     /// The pool's file is not the one that the ancestry file describes, although it has that pool's ID. It may be an old copy.
     pub is_pool_copied: bool,
+    /// A repair has made the pool from files with all writes, and the server has ended before the ancestry file could record that.
+    pub is_pool_repaired: bool,
 }
 
 impl Replication {

@@ -185,6 +185,16 @@ impl Position {
         Some(self.causes_after(own).iter().any(is_loss))
     }
 
+    /// Returns true if this copy has only been restarted since the last primary of `history` began, but has no ID in common with it.
+    pub fn is_detached_from(&self, history: &Position) -> bool {
+        let keeps = |(id, _): &(String, u64)| Cause::of(id).is_some_and(Cause::keeps_primary);
+        let number = self.numbers().last().filter(|number| *number != 0);
+        self.terms.iter().all(keeps)
+            && number.is_some()
+            && number == history.numbers().last()
+            && self.last_shared(history).is_none()
+    }
+
     /// Returns the replication ID under which the copy was last changed.
     pub fn last_written_term(&self) -> Option<&str> {
         (self.terms.get(self.last_written())).map(|(id, _)| id.as_str())

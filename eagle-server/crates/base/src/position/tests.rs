@@ -110,3 +110,21 @@ fn restarts_without_writes_push_no_term_out() {
     assert_eq!(restarted.terms.len(), TERMS_MAX);
     assert_eq!(restarted.compare(&position("40,a:40")), Order::Ahead);
 }
+
+#[test]
+fn a_copy_is_detached_only_if_it_continues_the_same_primary() {
+    let history = position("50,L2:0,F3:50");
+    for (copy, is_detached) in [
+        ("50,R3:50", true),
+        ("50,R3:50,G3:50", true),
+        ("50,F3:50,R3:50", false),
+        ("50,L4:50,R4:50", false),
+        ("50,R4:50", false),
+        ("50,R2:50", false),
+        ("50,a:50", false),
+        ("0", false),
+    ] {
+        let found = position(copy).is_detached_from(&history);
+        assert_eq!(found, is_detached, "{copy}");
+    }
+}

@@ -81,12 +81,17 @@ pub(crate) fn restore(node: &Node) {
     let named = pool ^ u128::from(born.unwrap_or_default().as_nanos() as u64);
     let before = std::mem::replace(&mut own.pool, named);
     let is_other = before != named && before != pool;
+    let is_same_pool = before >> u64::BITS == pool >> u64::BITS;
+    let position = node.replication.history.position(&node.keyspace);
+    let is_pool_repaired =
+        !is_same_pool && !own.is_reloaded && position.is_detached_from(&own.position);
     own.is_reloaded |= is_other;
     node.replication.history.learn(&own.position);
     *node.replication.ancestry() = AncestryFile {
         own,
         saved,
-        is_pool_copied: is_other && before >> u64::BITS == pool >> u64::BITS,
+        is_pool_copied: is_other && is_same_pool,
+        is_pool_repaired,
         ..AncestryFile::default()
     };
 }

@@ -149,7 +149,7 @@ fn hold(node: &Node, share_history: bool) -> bool {
         // an earlier replication ID.
         Some((StartData::Recent, _)) => {
             let file = node.replication.ancestry();
-            let is_intact = file.saved.is_some() && !file.own.is_reloaded;
+            let is_intact = file.saved.is_some() && !file.own.is_reloaded || file.is_pool_repaired;
             !share_history && (!is_intact || position.latest_beginning().0 == Some(Cause::Loss))
         }
         Some((StartData::Brought, _)) | None => false,
